@@ -45,6 +45,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	next := n.cfg.Load().WithLive(cfg) // validated again below, because new live settings may conflict with the old ones
 	err := cmp.Or(
 		next.Validate(),
+		services.CheckListsKept(n.cfg.Load(), &next),
 		services.CheckRoutes(next.Routes, n.services.Own()),
 		services.CheckMemberAddresses(next.Routes, n.opt.customDial),
 		sockfile.CheckBackends(n.dir.Path(), next.Routes...),
@@ -71,7 +72,6 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		return err
 	}
 
-	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
 	n.dir.Samples().SetCapacity(next.Data.Capacity)
 	old := n.cfg.Swap(&next)

@@ -129,7 +129,7 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 	f.caller.awaitProviders(loadService, len(f.grpc))
 	// Calls make the caller measure the providers sooner.
 	f.scene.Store(new(balanceScene))
-	conn := dialGRPC(b, f.caller.run("forward", "add", loadService, "--listen", "127.0.0.1:0", "-o", "name"))
+	conn := dialGRPC(b, f.caller.run("forward", "add", loadService, "--allow", "*", "--listen", "127.0.0.1:0", "-o", "name"))
 	for began := time.Now(); !separatesFarReplicas(f.caller.snapshot()); cli.Pause(b.Context(), time.Second) {
 		if _, err := callReplica(conn); err != nil || time.Since(began) > 4*time.Minute {
 			b.Fatalf("the caller has not separated near from far (last call: %v):\n%s", err, f.caller.run("order"))

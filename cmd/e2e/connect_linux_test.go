@@ -85,7 +85,7 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	go serveModes(backend, sunk)
 	// far provides the TCP service s to members with the role app, and the gRPC service a.B.
 	far.run("route", "add", "s", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "role:app")
-	far.run("route", "add", "a.B", "--backend", backend.Addr().String(), "--no-health-check")
+	far.run("route", "add", "a.B", "--allow", "*", "--backend", backend.Addr().String(), "--no-health-check")
 	near.awaitProviders("a.B", 1)
 
 	// Each reason why a session cannot be opened has its own exit code and message. near does not have the role yet.

@@ -58,10 +58,10 @@ func forwardOf(b *testing.B, binary, backend string, providers int) *proxyPair {
 	sites := make([]*site, 1+providers)
 	for i := range sites {
 		sites[i] = newSite(b, fmt.Sprint("n", i))
-		sites[i].binary, sites[i].env = binary, []string{"G2G_ROUTE=" + loadService + "=" + backend}
+		sites[i].binary, sites[i].env = binary, []string{"G2G_ROUTE=" + loadService + "=" + backend + "?allow=*"}
 	}
 	caller := sites[0]
-	caller.env = []string{"G2G_FORWARD=" + loadService + "=127.0.0.1:0"}
+	caller.env = []string{"G2G_FORWARD=" + loadService + "=127.0.0.1:0?allow=*"}
 	network(b, sites)
 	caller.awaitProviders(loadService, providers)
 	p := &proxyPair{name: binary, address: caller.forwards(loadService)}

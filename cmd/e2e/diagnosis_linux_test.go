@@ -109,7 +109,7 @@ var diagnosisCases = map[string]diagnosisCase{
 	}},
 	"backend": {health.Backend, "pkg.Down: backend unhealthy on this node", true, cli.ExitUnhealthy, func(t *testing.T) *site {
 		s := monitoredNetwork(t, 1)[0]
-		s.run("route", "add", "pkg.Down", "--backend", "127.0.0.1:9")
+		s.run("route", "add", "pkg.Down", "--allow", "*", "--backend", "127.0.0.1:9")
 		return s
 	}},
 	"expiring": {health.Expiring, "WARNING  this node needs a newer standing token", true, cli.ExitDone, func(t *testing.T) *site {

@@ -197,6 +197,7 @@ event = ["alive", "dead", "left"]
 run = ["/bin/sh", "-c", "true"]
 [[on]]
 event = ["broadcast:job"]
+allow = ["*"]
 run = ["/bin/sh", "-c", 'read -r job; [ "$job" != blocks ] || exec sleep 300']
 timeout = "5m"
 `

@@ -124,10 +124,10 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	for _, s := range sites[:2] {
 		b := newCountingBackend(t)
 		backendOfSite = append(backendOfSite, b)
-		s.env = append(s.env, "G2G_ROUTE=lab.Tallied="+b.at)
+		s.env = append(s.env, "G2G_ROUTE=lab.Tallied="+b.at+"?allow=*")
 	}
 	near := sites[2]
-	near.env = append(near.env, "G2G_FORWARD=lab.Tallied=127.0.0.1:0", "G2G_ORDER_REBUILD=1h")
+	near.env = append(near.env, "G2G_FORWARD=lab.Tallied=127.0.0.1:0?allow=*", "G2G_ORDER_REBUILD=1h")
 	network(t, sites)
 	near.awaitProviders("lab.Tallied", 2)
 	for i, s := range sites[:2] {

@@ -221,7 +221,7 @@ func (s *pods) start() *pod {
 	p := s.newPod(fmt.Sprint("g2g-", len(s.pods)), statefulSetContainer(s.t))
 	// The first route is for the other pods' forwards, and the second for the manual's sidecar.
 	const routes = "lab.Tallied=127.0.0.1:9000?allow=role:stock,stock-api=127.0.0.1:9000?protocol=grpc-app&allow=role:cart"
-	p.spec.env = append(p.spec.env, "G2G_ROUTE="+routes, "G2G_FORWARD=lab.Tallied="+podForward)
+	p.spec.env = append(p.spec.env, "G2G_ROUTE="+routes, "G2G_FORWARD=lab.Tallied="+podForward+"?allow=*")
 	s.pods = append(s.pods, p)
 	s.move(p)
 	s.updateDNS()

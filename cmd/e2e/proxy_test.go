@@ -110,14 +110,14 @@ func TestForwardBetweenPrograms(t *testing.T) {
 	far.env = []string{"G2G_PROXY_MAX_MESSAGE=32MiB"}
 	near.env = far.env
 	far.found()
-	far.configure("[[route]]\nservice = \"lab.Raw\"\nbackend = \"" + backend + "\"\nbalance = \"connection\"\n")
+	far.configure("[[route]]\nservice = \"lab.Raw\"\nallow = [\"*\"]\nbackend = \"" + backend + "\"\nbalance = \"connection\"\n")
 	far.start()
 	near.join(far)
-	near.configure("[[forward]]\nservice = \"lab.Raw\"\nlisten = \"127.0.0.1:0\"\n")
+	near.configure("[[forward]]\nservice = \"lab.Raw\"\nallow = [\"*\"]\nlisten = \"127.0.0.1:0\"\n")
 	near.start()
 	near.awaitProviders("lab.Raw", 1)
 	perCall := near.forwards("lab.Raw")
-	perConnection := near.run("forward", "add", "lab.Raw", "--listen", "unix:"+filepath.Join(near.dir, "s"), "--balance", "connection", "-o", "name")
+	perConnection := near.run("forward", "add", "lab.Raw", "--allow", "*", "--listen", "unix:"+filepath.Join(near.dir, "s"), "--balance", "connection", "-o", "name")
 	// program.py makes the calls and checks their results. It gets the IDs of the caller and the provider.
 	var both sync.WaitGroup
 	for _, address := range []string{perCall, perConnection} {

@@ -92,9 +92,9 @@ func (n *outageNetwork) openStream() outageSession {
 	go func() { _ = server.Serve(l) }()
 	n.t.Cleanup(server.Stop)
 
-	n.provider.run("route", "add", service, "--backend", "unix:"+backend)
+	n.provider.run("route", "add", service, "--backend", "unix:"+backend, "--allow", "*")
 	n.caller.awaitProviders(service, 1)
-	n.caller.run("forward", "add", service, "--listen", "unix:"+forward)
+	n.caller.run("forward", "add", service, "--listen", "unix:"+forward, "--allow", "*")
 	stream, err := dialGRPC(n.t, "unix:"+forward).NewStream(n.t.Context(), bidirectional, "/"+service+"/Stream")
 	if err != nil {
 		n.t.Fatal(err)

@@ -90,14 +90,14 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 				}}
 				s.Self.Findings = []*adminpb.Finding{{Kind: "backend", Advice: "outdated"}}
 				advice = health.BackendAdvice(s.Self.Routes[0])
-				commands = append(commands, "route add db --backend "+address)
+				commands = append(commands, "route add db --allow * --backend "+address)
 			} else {
 				c.check.TimeMs = s.GetTimeMs()
 				c.check.Message = "reworded"
 				s.Self.Forwards = []*rule{{Service: "db", Address: "127.0.0.1:0", Allow: []string{production}, Checks: []*check{c.check}}}
 				s.Self.Findings = []*adminpb.Finding{{Kind: "forward", Advice: "outdated"}}
 				advice = health.ChecksIn(s, s.Self.Forwards[0])[0].Advice
-				commands = append(commands, "forward add db --listen 127.0.0.1:0")
+				commands = append(commands, "forward add db --allow * --listen 127.0.0.1:0")
 			}
 			if c.connect {
 				commands = append(commands, "connect db")
@@ -130,7 +130,7 @@ func TestForwardAddWarnsOfASplitPort(t *testing.T) {
 	fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
 	clitest.ServeAdmin(t, fake, failingNode{checkingNode{fake}})
 
-	got := run(t, "", []string{"G2G_DIR=" + fake.Dir}, "forward", "add", "bank.Api", "--listen", address)
+	got := run(t, "", []string{"G2G_DIR=" + fake.Dir}, "forward", "add", "bank.Api", "--allow", "*", "--listen", address)
 	clitest.WantContains(t, got.err, "warning: the forward for "+reflection+" reaches no server", "a separate port")
 }
 

@@ -41,7 +41,7 @@ func TestUnreadableConfigurationIsNeverReplacedByDefaults(t *testing.T) {
 			}
 			for _, args := range [][]string{
 				{"serve"}, {"init", "--force", "--yes"}, {"config", "check"}, {"config", "view"}, {"config", "set", "name", "a"},
-				{"route", "remove", "a.B"}, {"forward", "add", "a.B", "--listen", "127.0.0.1:0"},
+				{"route", "remove", "a.B"}, {"forward", "add", "a.B", "--allow", "*", "--listen", "127.0.0.1:0"},
 			} {
 				wantFailure(t, run(t, "", nil, append(args, "--dir", dir)...), c.want)
 			}
@@ -69,7 +69,7 @@ func TestMountedConfigurationIsExplained(t *testing.T) {
 	}
 	defer func() { _ = syscall.Unmount(file, syscall.MNT_DETACH) }()
 	for _, args := range [][]string{
-		{"config", "set", "name", "b"}, {"route", "add", "a.B", "--backend", "127.0.0.1:1"}, {"init", "--force", "--yes"},
+		{"config", "set", "name", "b"}, {"route", "add", "a.B", "--allow", "*", "--backend", "127.0.0.1:1"}, {"init", "--force", "--yes"},
 	} {
 		wantFailure(t, g2g(args...), "mounted as a single file")
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	dbRoute    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
+	dbRoute    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\nallow = ['*']\n"
 	webRoute   = "[[route]]\nservice = 'web'\nbackend = '127.0.0.1:2'\n"
 	shellRoute = "[[route]]\nservice = 'shell'\nbackend = '127.0.0.1:22'\nprotocol = 'tcp'\nallow = ['*']\n"
 	drainKey   = "drain = true\n"
@@ -47,9 +47,9 @@ func drainEdits() []ruleEdit {
 		{shellRoute, "route drain --all -q", 0, shellRoute + drainKey, "shell refuses new logins"},
 
 		// Other commands keep the key.
-		{dbRoute + drainKey, "route add db --backend 127.0.0.1:1 -q", 0, "", "still draining"},
+		{dbRoute + drainKey, "route add db --backend 127.0.0.1:1 --allow * -q", 0, "", "still draining"},
 		{dbRoute + drainKey, "route add db --replace --no-health-check", 0, dbRoute + drainKey + "health_check = false\n", "still draining"},
-		{dbRoute + drainKey, "route allow db $A", 0, dbRoute + drainKey + "allow = [\"$A\"]\n", ""},
+		{webRoute + drainKey, "route allow web $A", 0, webRoute + drainKey + "allow = [\"$A\"]\n", ""},
 		{dbRoute + drainKey, "config unset log.level", 0, "", ""},
 	}
 }

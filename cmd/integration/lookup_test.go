@@ -154,8 +154,8 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 		{"peers --all --watch", true, cli.ExitUsage, "cannot be used with"},
 		{"catalog postgres", true, cli.ExitDone, "postgres  tcp       db"},
 		{"catalog postgres", false, cli.ExitUnreachable, "the list may be incomplete: 1 member did not answer"},
-		{"connect redis", true, cli.ExitNobody, "no_provider"},
-		{"connect redis", false, cli.ExitUnreachable, "but part of the network could not be searched"},
+		{"connect redis *", true, cli.ExitNobody, "no_provider"},
+		{"connect redis *", false, cli.ExitUnreachable, "but part of the network could not be searched"},
 		{"connect redis " + clitest.FakeID(21), false, cli.ExitUnreachable, "but part of the network could not be searched"},
 		{"why --service redis", false, cli.ExitUnhealthy, "found no provider of redis, but part of the network could not be searched"},
 		{"catalog redis", true, cli.ExitNobody, "redis has no available provider"},
@@ -204,7 +204,7 @@ func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
 	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
 	f.Shows[0].Self.PartialView = true
 	clitest.ServeAdmin(t, &f.FakeNode, f)
-	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--listen", "127.0.0.1:0", "--dir", f.Dir)
+	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--allow", "*", "--listen", "127.0.0.1:0", "--dir", f.Dir)
 	if got.code != cli.ExitDone || !strings.Contains(got.err, "was added, but the search for a provider failed") {
 		t.Errorf("forward add: exit %d (want %d): stderr %s", got.code, cli.ExitDone, got.err)
 	}

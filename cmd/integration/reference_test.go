@@ -47,7 +47,7 @@ type referenceNote struct {
 }
 
 var referenceNotes = []referenceNote{
-	{"Allow lists", "A rule without a list is open", 2},
+	{"Allow lists", "Removing the last member leaves", 2},
 	{"Naming members", "A member is a node ID", 1},
 	{"Replacing rules", "With --replace, the existing rule", 1},
 	{"Saving rules", "The command changes g2g.toml, reloads", 1},

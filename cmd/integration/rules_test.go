@@ -37,6 +37,7 @@ func ruleEdits() []ruleEdit {
 		onlyB   = "allow = [\"$B\"]\n"
 		both    = "allow = [\"$A\", \"$B\"]\n"
 		noOne   = "allow = []\n"
+		all     = "allow = [\"*\"]\n"
 		atRoute = " access to the TCP route for db at 127.0.0.1:1"
 	)
 	return []ruleEdit{
@@ -49,14 +50,14 @@ func ruleEdits() []ruleEdit {
 		{tcp + both, "route allow db $A $C --remove", cli.ExitNobody, "", "$C is not in the allow list"},
 		{tcp + both, "route allow web $A", cli.ExitNobody, "", `no route for "web"`},
 		{tcp + both, "route allow db laptop", cli.ExitUnreachable, "", "pass a full node ID"},
-		{grpc, "route allow db $A -q", 0, grpc + onlyA, "warning: every member that is not in the list loses access"},
-		{grpc, "route allow db $A --remove", cli.ExitFailed, "", "would have no effect"},
+		{grpc, "route allow db $A", 0, grpc + onlyA, "$A gains"},
+		{grpc, "route allow db $A --remove", cli.ExitFailed, "", "has no allow list"},
 		{grpc + "allow = ['*', '$A']\n", "route allow db $A --remove", cli.ExitFailed, "", "would have no effect"},
 		{grpc + "allow = ['*', '$A']\n", "route allow db * --remove", 0, grpc + onlyA, "not in the list loses access"},
 		{grpc + "allow = ['*']\n", "route allow db $A", 0, grpc + "allow = [\"*\", \"$A\"]\n", "every member still has access"},
 		{first + both + second + both, "forward allow db $B --remove", 0, first + onlyA + second + onlyA, "$B loses"},
-		{first + both + second, "forward allow db $B --remove", cli.ExitFailed, "", "would have no effect"},
-		{first + both + second, "forward allow db $B --remove --listen localhost:1 -q", 0, first + onlyA + second,
+		{first + both + second + all, "forward allow db $B --remove", cli.ExitFailed, "", "would have no effect"},
+		{first + both + second + all, "forward allow db $B --remove --listen localhost:1 -q", 0, first + onlyA + second + all,
 			"but keeps access through the gRPC forward for db at 127.0.0.1:2"},
 
 		// Entries of the form ID@TIME, which allow an evicted ID that has joined again.
@@ -68,41 +69,54 @@ func ruleEdits() []ruleEdit {
 
 		// Replacing a rule.
 		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:1 --allow $B", 0, tcp + onlyB, "$A loses" + atRoute},
-		{tcp + onlyA, "route add db --backend 127.0.0.1:1", cli.ExitFailed, "", "pass --replace"},
+		{tcp + onlyA, "route add db --backend 127.0.0.1:1 --allow $A", cli.ExitFailed, "", "pass --replace"},
 		{tcp + onlyA, "route add db --replace --proxy-protocol=false", 0, strings.Replace(tcp, "proxy_protocol = true\n", "", 1) + onlyA, ""},
 		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:2", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"127.0.0.1:2"`, 1) + onlyA, "$A gains"},
 		{tcp + onlyA, "route add db --replace --backend 10.0.0.1:1 --member-address", cli.ExitUsage, "", "IPv4 loopback"},
 		{tcp + onlyA, "route add db --replace --backend unix:$D/db", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"unix:$D/db"`, 1) + onlyA, "as the node's user"},
 		{tcp + onlyA, "route add web --replace", cli.ExitUsage, "", "missing --backend"},
-		{first + "wait = true\npick = 'order'\n", "forward add db --replace --wait=false", 0, first + "pick = 'order'\n", ""},
+		{first + onlyA + "wait = true\npick = 'order'\n", "forward add db --replace --wait=false", 0, first + onlyA + "pick = 'order'\n", ""},
 		{first + "wait = true\n", "forward add db --replace --allow $A", 0, first + "wait = true\n" + onlyA, ""},
 		{first + onlyA + second, "forward add db --replace --listen 127.0.0.1:3", cli.ExitUsage, "", "several forwards"},
 		{first + onlyA + second, "forward add db --replace --listen localhost:1", cli.ExitUsage, "", "also delete the forward for db at 127.0.0.1:2"},
 		{first + onlyA + second + onlyA, "forward add db --replace --listen localhost:1 -q", 0, first + onlyA, "deleted the forward for db at 127.0.0.1:2"},
-		{strings.Replace(first, "'db'", "'db?a=b'", 1), "forward add db --replace --listen localhost:1 -q", 0,
-			strings.Replace(first, "'db'", `"db"`, 1), "deleted the forward for db?a=b at 127.0.0.1:1"},
+		{strings.Replace(first, "'db'", "'db?a=b'", 1) + onlyA, "forward add db --replace --listen localhost:1 -q", 0,
+			strings.Replace(first, "'db'", `"db"`, 1) + onlyA, "deleted the forward for db?a=b at 127.0.0.1:1"},
 		{first + onlyA + second + both, "forward allow db $B -q", 0, first + both + second + both, "db selects 2 forwards"},
 
+		// Every new or replaced rule needs a list, and other rules that lack one do not prevent an edit.
+		{"", "route add db --backend 127.0.0.1:1", cli.ExitUsage, "", "missing --allow"},
+		{"", "route add db --backend 127.0.0.1:1 --protocol tcp --replace", cli.ExitUsage, "", "missing --allow"},
+		{"", "forward add db --listen 127.0.0.1:1", cli.ExitUsage, "", "missing --allow"},
+		{"", "handler add query:q -- $P", cli.ExitUsage, "", "missing --allow"},
+		{"", "handler add dead user -- $P", cli.ExitUsage, "", "missing --allow"},
+		{"", "handler add * -- $P", cli.ExitUsage, "", "missing --allow"},
+		{grpc, "route add db --replace --backend 127.0.0.1:2", cli.ExitUsage, "", "missing --allow"},
+		{deploy, "handler add broadcast:deploy -- $P", cli.ExitUsage, "", "missing --allow"},
+		{deploy + second + grpc, "route allow db *", 0, deploy + second + grpc + all, "gains access"},
+
 		// Handlers.
-		{"", "handler add query:q -q -- $P", 0, "\n[[on]]\nevent = [\"query:q\"]\nrun = [\"$P\"]\n", "warning: every member can run"},
-		{deploy, "handler add broadcast:deploy -q -- $P", 0, "", "warning: every member can run"},
+		{"", "handler add query:q --allow * -- $P", 0, "\n[[on]]\nevent = [\"query:q\"]\nrun = [\"$P\"]\n" + all, "every member gains"},
+		{"", "handler add dead -- $P", 0, "\n[[on]]\nevent = [\"dead\"]\nrun = [\"$P\"]\n", ""},
+		{"[[on]]\nevent = ['dead']\nrun = ['$P']\n", "handler add dead -- $P", 0, "", ""},
+		{"[[on]]\nevent = ['dead']\nrun = ['$P']\n", "handler allow dead $A", 0, "[[on]]\nevent = ['dead']\nrun = ['$P']\n" + onlyA, "not in the list loses"},
 		{deploy + "from = ['$A']\n", "handler add broadcast:deploy -- $P", cli.ExitFailed, "", "pass --replace"},
 		{deploy + "from = ['$A']\n", "handler add broadcast:deploy --replace --timeout 5m", 0, deploy + "from = ['$A']\ntimeout = \"5m\"\n", ""},
 		{deploy + "timeout = '5m'\n", "handler add broadcast:deploy --replace --allow $A", 0, deploy + "timeout = '5m'\n" + onlyA, ""},
 		{deploy, "handler add dead -- $P.missing", cli.ExitFailed, "", "name an executable file"},
-		{"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = ['//a']\n", "handler add query:a --replace -- $P", 0,
-			"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = [\"$P\"]\n", "the sender gets its output"},
+		{"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = ['//a']\n" + all, "handler add query:a --replace -- $P", 0,
+			"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = [\"$P\"]\n" + all, "the sender gets its output"},
 		{deploy, "handler add dead $P", cli.ExitUsage, "", "missing PROGRAM"},
 		{deploy, "handler add ded -- $P", cli.ExitUsage, "", `unknown event "ded"`},
 		{deploy, "handler add dead -- $P \xff", cli.ExitUsage, "", "UTF-8"},
-		{"[[on]]\nevent = ['query:a', 'dead']\nrun = ['//a']\n", "handler add query:a -- $P", cli.ExitFailed, "", "query:a already has a handler"},
+		{"[[on]]\nevent = ['query:a', 'dead']\nrun = ['//a']\n", "handler add query:a --allow * -- $P", cli.ExitFailed, "", "query:a already has a handler"},
 		{deploy + "from = ['$A'] # ops\ntimeout = '1m'\n", "handler allow broadcast:deploy $B", 0,
 			deploy + "allow = [\"$A\", \"$B\"] # ops\ntimeout = '1m'\n", "$B gains access to the handler for broadcast:deploy"},
 		{deploy + "from = ['$A']\n", "handler allow broadcast:deploy $A --remove", 0, deploy + noOne, "$A loses"},
-		{deploy + "from = []\n", "handler allow broadcast:deploy $A --remove", cli.ExitFailed, "", "would have no effect"},
+		{deploy + "from = []\n", "handler allow broadcast:deploy $A", 0, deploy + onlyA, "$A gains"},
 		{deploy + other, "handler allow broadcast:deploy $A", cli.ExitUsage, "", "2: dead,broadcast:deploy (//other)"},
 		{deploy + other, "handler remove broadcast:deploy --number 3", cli.ExitUsage, "", "choose one with --number"},
-		{deploy + other, "handler remove broadcast:deploy --number 2", 0, deploy, "keeps access through the handler for broadcast:deploy"},
+		{deploy + all + other + all, "handler remove broadcast:deploy --number 2", 0, deploy + all, "keeps access through the handler for broadcast:deploy"},
 		{deploy + other, "handler remove left", cli.ExitNobody, "", `no handler for "left"`},
 	}
 }
@@ -146,11 +160,11 @@ func protocolEdits() []ruleEdit {
 // anyPortEdits returns the cases of TestRuleEdits for several forwards of one service on port 0.
 func anyPortEdits() []ruleEdit {
 	const (
-		plain  = "[[forward]]\nservice = \"db\"\nlisten = \"127.0.0.1:0\"\n"
-		tagged = "[[forward]]\nservice = \"db?a=b\"\nlisten = \"127.0.0.1:0\"\n"
+		plain  = "[[forward]]\nservice = \"db\"\nlisten = \"127.0.0.1:0\"\nallow = [\"*\"]\n"
+		tagged = "[[forward]]\nservice = \"db?a=b\"\nlisten = \"127.0.0.1:0\"\nallow = [\"*\"]\n"
 	)
 	return []ruleEdit{
-		{plain, "forward add db?a=b --listen 127.0.0.1:0", 0, plain + "\n" + tagged, ""},
+		{plain, "forward add db?a=b --listen 127.0.0.1:0 --allow *", 0, plain + "\n" + tagged, ""},
 		{plain, "forward add db?a=b --listen 127.0.0.1:0 --replace", 0, tagged, ""},
 		{plain + tagged, "forward add db?a=b --listen 127.0.0.1:0 --replace --wait", 0, plain + tagged + "wait = true\n", ""},
 		{plain, "forward add db --listen 127.0.0.1:0 --allow $A", cli.ExitFailed, "", "pass a fixed port or a socket"},

@@ -193,7 +193,7 @@ func withPadding(c config.Config, size int) config.Config {
 	c.Routes = slices.Clone(c.Routes)
 	for i := 0; size > 0; i, size = i+1, size-pki.MaxServiceName {
 		name := fmt.Sprintf("p%02d", i) + strings.Repeat("x", max(0, min(size, pki.MaxServiceName)-3))
-		c.Routes = append(c.Routes, config.Passage{Service: name, Address: "127.0.0.1:1", NoHealthCheck: true})
+		c.Routes = append(c.Routes, config.Passage{Service: name, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")})
 	}
 	return c
 }
@@ -284,7 +284,7 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	g2g := func(args ...string) call { return run(t, "", nil, append(args, "--dir", dir)...) }
 	large := withPadding(config.Default(), 4000)
 	large.Gossip.Listen, large.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	addRoutes := []string{"route", "add", "--backend", "127.0.0.1:1"}
+	addRoutes := []string{"route", "add", "--backend", "127.0.0.1:1", "--allow", "*"}
 	for _, r := range large.Routes {
 		addRoutes = append(addRoutes, r.Service)
 	}
@@ -294,7 +294,7 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	wantFailure(t, g2g("config", "set", "gossip.listen", "224.0.0.1:7401"), "multicast")
 	wantFailure(t, g2g("config", "set", "signature.period", "100.5ms"), "whole number of milliseconds")
 	if runtime.GOOS == "linux" {
-		wantFailure(t, g2g("forward", "add", "a.B", "--listen", "127.0.0.1"+config.Default().Gossip.Listen), "gossip.listen", "the same port")
+		wantFailure(t, g2g("forward", "add", "a.B", "--allow", "*", "--listen", "127.0.0.1"+config.Default().Gossip.Listen), "gossip.listen", "the same port")
 	}
 	if _, err := os.Stat(path); err == nil {
 		t.Error("a refused edit wrote the file")
@@ -317,7 +317,7 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 
 	// init and join refuse such settings from the environment. A new network provides the token for join.
 	addresses := silentListeners(t, 2)
-	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", addresses[0], "--register", addresses[1])
+	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", addresses[0], "--register", addresses[1], "-o", "wide")
 	_, token, _ := strings.Cut(founded.out, "server token")
 	token = strings.Fields(strings.TrimPrefix(token, ":"))[0]
 	var routes []string

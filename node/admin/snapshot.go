@@ -29,6 +29,9 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 		Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, DataAdvice: p.DataAdvice, AwaitsRoles: p.AwaitsRoles,
 		IsolationAdvice: p.IsolationAdvice,
 	}
+	for _, u := range p.Unlisted {
+		local.Unlisted = append(local.Unlisted, health.UnlistedRule{Name: u.Rule, Command: u.Command})
+	}
 	if err := flowctl.Check(); err != nil {
 		local.GRPCError = err.Error()
 	}

@@ -18,7 +18,7 @@ const AnyMember = "*"
 const MaxAllow = 256
 
 // An AllowList names the members that may call a service, or that may provide one to a forward.
-// The zero value stands for an absent list and allows every member. AllowLists are comparable.
+// The zero value stands for an absent list, and allows no one. AllowLists are comparable.
 type AllowList struct {
 	set     bool
 	entries string // escaped, and each followed by a space
@@ -86,7 +86,7 @@ func (a AllowList) postdated(now time.Time) []string {
 // IDs returns the members that the list names. If everyone is true, it allows all members.
 func (a AllowList) IDs() (ids []pki.ID, everyone bool) {
 	entries := a.Entries()
-	if !a.set || slices.Contains(entries, AnyMember) {
+	if slices.Contains(entries, AnyMember) {
 		return nil, true
 	}
 	for _, entry := range entries {

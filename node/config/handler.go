@@ -33,12 +33,11 @@ type Handler struct {
 	Timeout time.Duration
 
 	// From is a list of node IDs. If it is not empty, the program runs only for events about
-	// those nodes, and for the broadcasts and signed queries that they sent. An empty list restricts
-	// nothing; see [Config.Warnings].
+	// those nodes, and for the broadcasts and signed queries that they sent.
 	From []string
 
-	// Allow is like From, but takes the same entries as the list of a route, and allows no one if it
-	// is empty. A handler cannot have both.
+	// Allow is like From, but takes the same entries as the list of a route. A handler cannot have both.
+	// A handler of broadcasts or queries never runs without one of them.
 	Allow AllowList
 
 	// FailureOutput sends the end of the program's output to the sender of a query if the program
@@ -46,12 +45,24 @@ type Handler struct {
 	FailureOutput bool
 }
 
-// AllowList returns the members that can trigger h, whether Allow or From names them.
+// AllowList returns the members that can trigger h, whether Allow or From names them. A handler that only observes
+// events needs no list, and then runs for every member. The result is not set if h lacks a list that it needs, or if
+// From is empty but not nil.
 func (h Handler) AllowList() AllowList {
-	if len(h.From) > 0 {
+	hasNoList := h.From == nil && !h.Allow.IsSet()
+	switch {
+	case len(h.From) > 0:
 		return Allow(h.From...)
+	case hasNoList && !h.runsOnRequest():
+		return Allow(AnyMember)
 	}
 	return h.Allow
+}
+
+// runsOnRequest reports whether a member can make h run at will, with a broadcast or a query.
+func (h Handler) runsOnRequest() bool {
+	isBroadcast := func(event string) bool { return strings.HasPrefix(canonicalFilter(event), broadcastKind) }
+	return len(h.Queries()) > 0 || slices.ContainsFunc(h.Event, isBroadcast)
 }
 
 // Keys of each [[on]].
@@ -83,9 +94,10 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`broadcast:NAME, query:NAME, or one of Serf's filters, such as member-join, user:NAME, query or *. ` +
 	`The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
-	`and defaults to 30s. "allow" is an optional list of role:NAME entries and node IDs that limits the handler to events about those ` +
+	`and defaults to 30s. "allow" is a list of role:NAME entries and node IDs that limits the handler to events about those ` +
 	`members, and to broadcasts and queries from them. "*" stands for every member, and an empty list allows no one. ` +
-	`"from" is an older form of "allow" that takes only node IDs, and whose empty list allows every member. ` +
+	`A handler of broadcasts or queries needs a list, and others run for every member without one. ` +
+	`"from" is an older form of "allow" that takes only node IDs. ` +
 	`With "failure_output" = true, a query handler that fails returns the end of its output to the sender`
 
 // kinds lists the event kinds that can trigger a handler.
@@ -110,12 +122,12 @@ type handlerText struct {
 // text returns h as event=path if that form can express all of it, and otherwise as a JSON object.
 func (h Handler) text() string {
 	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !h.Allow.IsSet() &&
-		!h.FailureOutput && !strings.ContainsAny(h.Event[0], "={") {
+		!h.FailureOutput && !strings.ContainsAny(h.Event[0], "={") && !strings.Contains(h.Run[0], "?") {
 		return h.Event[0] + "=" + h.Run[0]
 	}
 	long := handlerText{Event: h.Event, Run: h.Run, From: h.From, FailureOutput: h.FailureOutput}
 	if h.Allow.IsSet() {
-		// An empty list must not be nil, or it would be omitted and allow everyone.
+		// An empty list must not be nil, or it would be omitted.
 		long.Allow = append([]string{}, h.Allow.Entries()...)
 	}
 	if h.Timeout != handlerTimeout {
@@ -137,6 +149,10 @@ func parseHandler(text string) (Handler, error) {
 		event, path, ok := strings.Cut(text, "=")
 		if !ok {
 			return h, fmt.Errorf("on = %s: not in event=/path format", quoted(text))
+		}
+		if program, entries, hasList := strings.CutLast(path, "?"+allowKey+"="); hasList {
+			path = program
+			h.Allow = Allow(strings.FieldsFunc(entries, func(r rune) bool { return r == '+' })...)
 		}
 		h.Event, h.Run = []string{event}, []string{path}
 		return h, nil
@@ -288,10 +304,6 @@ func (c Config) Warnings() (warnings []string) {
 
 	for _, h := range c.On {
 		checkDates(h.Allow)
-		if h.From != nil && len(h.From) == 0 {
-			warnings = append(warnings, fmt.Sprintf("the handler for %s has an empty from list, so every member can trigger it",
-				strings.Join(h.Event, ", ")))
-		}
 	}
 	return warnings
 }

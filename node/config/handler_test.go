@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -52,18 +53,18 @@ func TestHandlers(t *testing.T) {
 	if !want[0].Matches("dead", "", id) || want[0].Matches("dead", "", "x") || want[0].Matches("left", "", id) || !slices.Equal(want[1].Queries(), []string{"load"}) {
 		t.Error("a handler matches the wrong event, member or query")
 	}
-	deploy := Handler{Event: []string{"broadcast:deploy"}}
-	if !deploy.Matches("broadcast", "deploy", id) || deploy.Matches("broadcast", "other", id) || !(Handler{Event: []string{"broadcast"}}).Matches("broadcast", "other", id) {
+	deploy := Handler{Event: []string{"broadcast:deploy"}, Allow: Allow(id)}
+	if !deploy.Matches("broadcast", "deploy", id) || deploy.Matches("broadcast", "other", id) || !(Handler{Event: []string{"broadcast"}, Allow: Allow(id)}).Matches("broadcast", "other", id) {
 		t.Error("a handler matches the wrong broadcasts")
 	}
 }
 
-// An empty "from" list matches every member, but an empty "allow" list matches none. Both survive a reload and the
-// template.
+// A handler of member events matches every member without a list, and none with an empty one. Both survive a reload and
+// the template.
 func TestHandlerAllowList(t *testing.T) {
 	id := pki.ID{1}.String()
 	for list, want := range map[string][2]bool{ // whether it matches id, and another member
-		"": {true, true}, "from = []": {true, true}, "allow = ['*']": {true, true}, "allow = []": {false, false},
+		"": {true, true}, "from = []": {false, false}, "allow = ['*']": {true, true}, "allow = []": {false, false},
 		"from = ['" + id + "']": {true, false}, "allow = ['" + id + "']": {true, false},
 	} {
 		layer, err := Parse([]byte("[[on]]\nevent = ['dead']\nrun = ['//a']\n"+list), "f")
@@ -107,7 +108,7 @@ func TestSerfFilters(t *testing.T) {
 		"member-reap": "forgotten", "user": "broadcast", "user:app:Deploy": "broadcast", "user:other": "",
 		"query": "*", "query:disk_free": "disk_free", "*": "alive dead forgotten left broadcast tags *",
 	} {
-		h := Handler{Event: []string{filter}}
+		h := Handler{Event: []string{filter}, Allow: Allow(AnyMember)}
 		// Try every event kind. The broadcast is named app:Deploy.
 		got := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
 			return !h.Matches(kind, map[string]string{"broadcast": "app:Deploy"}[kind], "")
@@ -162,18 +163,32 @@ func TestTagsAreNotNormalizedAsAddresses(t *testing.T) {
 	}
 }
 
-// An empty from list, as a template renders it for an empty group, restricts nothing and gets a
-// warning. It must survive being written back to a file.
-func TestEmptyFromIsReported(t *testing.T) {
-	for from, wantWarnings := range map[string]int{"": 0, "from = []": 1, "from = ['" + pki.ID{1}.String() + "']": 0} {
-		text := []byte("[[on]]\nevent = ['query:a']\nrun = ['//a']\n" + from)
-		for range 2 { // the second round parses the file that Template wrote
-			layer, err := Parse(text, "f")
-			c := layer.Apply(Default())
-			if err != nil || c.Validate() != nil || len(c.Warnings()) != wantWarnings {
-				t.Errorf("%q: got errors %v and %v, and warnings %q; want %d warnings", from, err, c.Validate(), c.Warnings(), wantWarnings)
-			}
-			text = Template(c)
+// Without a list, a handler runs for every member only if no member can trigger it at will.
+func TestWhichHandlersNeedAList(t *testing.T) {
+	needList := []string{"broadcast", "broadcast:a", "user", "user:a", "query", "query:a", "*"}
+	for _, event := range slices.Concat(kinds, slices.Collect(maps.Keys(serfFilters)), needList) {
+		want := Allow(AnyMember)
+		if slices.Contains(needList, event) {
+			want = AllowList{}
+		}
+		if got := (Handler{Event: []string{"roles", event}}).AllowList(); got != want {
+			t.Errorf("%s: got the list %v, want %v", event, got, want)
+		}
+	}
+}
+
+func TestHandlerListInTheEnvironment(t *testing.T) {
+	id := pki.ID{1}.String()
+	for suffix, want := range map[string]AllowList{
+		"": {}, "?allow=": Allow(), "?allow=*": Allow(AnyMember), "?allow=role:ops+" + id: Allow("role:ops", id),
+	} {
+		environment := map[string]string{"G2G_ON": "query:a=//a" + suffix}
+		loaded, err := Load(t.TempDir(), func(name string) string { return environment[name] }, nil)
+		if err != nil {
+			t.Fatalf("%q: %v", suffix, err)
+		}
+		if h := loaded.Config.On[0]; h.AllowList() != want || h.Run[0] != "//a" {
+			t.Errorf("%q: got %+v, want the program //a and the list %v", suffix, h, want)
 		}
 	}
 }

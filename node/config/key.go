@@ -335,8 +335,8 @@ var table = []Key{
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
 			"other members. Any client that can connect makes calls with this node's identity: any user on this host for " +
 			"a loopback port, the networks in sources if it is set, and the node's user for a Unix socket without socket_mode. " +
-			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
-			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +
+			"Calls go only to peers that offer the service, match any tags you specify and are in allow. " +
+			"By default, the node balances calls across the nearest of those peers and fails over to more " +
 			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
 			"order. With wait = true, it holds calls while no provider is available. With balance = \"connection\", it " +
 			"sends all calls of a client connection to one provider, which is faster. With local = true, it prefers " +
@@ -355,7 +355,7 @@ var table = []Key{
 			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +
 			"names, tags and payloads in scripts, because they come from other members. A query handler is " +
 			"limited by the query's deadline instead of its own timeout. G2G_ON accepts comma-separated entries " +
-			"such as dead=/path/to/script.",
+			"such as dead=/path/to/script or query:load=/path/to/script?allow=role:ops+ID.",
 		field: func(c *Config) any { return &c.On }, check: checkHandler, cross: crossHandlers,
 	},
 }

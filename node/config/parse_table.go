@@ -131,7 +131,7 @@ func (e *entry) text() (string, error) {
 
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
 	h.FailureOutput = e.first(failureOutputKey) == "true"
-	// An empty list must stay distinct from an absent one, because it gets a warning.
+	// An empty list must stay distinct from an absent one, because it allows no one.
 	if _, ok := e.values[fromKey]; ok && h.From == nil {
 		h.From = []string{}
 	}

@@ -57,7 +57,7 @@ type Passage struct {
 	Protocol string
 
 	// Allow lists the members that may call a route, or that may provide the service of a forward.
-	// Every protocol but [ProtocolGRPC] requires it.
+	// Every rule needs one. A [ProtocolGRPC] rule without it passes validation, so that the node starts, but serves no one.
 	Allow AllowList
 
 	// ProxyProtocol makes a TCP route start each backend connection with a PROXY protocol v2 header.
@@ -112,8 +112,8 @@ const (
 	passageRule = `up to 64 tables. "protocol" is "grpc" (the default) for one gRPC service, "grpc-app" for all services of ` +
 		`a gRPC server, or "tcp". For "grpc", "service" is the full name of the gRPC service, such as pkg.Service. Otherwise, ` +
 		`it is any name of that form, and can also contain hyphens if it has at most 60 characters. ` +
-		`The protobuf packages g2g and g2g.* are reserved. "allow" lists up to 256 entries, each role:NAME, a node ID or "*", ` +
-		`and is optional only for "grpc". "balance" (gRPC only) is "call" (the default) or "connection". `
+		`The protobuf packages g2g and g2g.* are reserved. "allow" lists up to 256 entries, each role:NAME, a node ID or "*" ` +
+		`for every member. A rule without it serves no one. "balance" (gRPC only) is "call" (the default) or "connection". `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol", "member_address" (both TCP only) ` +
 		`and "health_check" are true or false. "hold" (TCP only) is a duration from "70s" to "12h". "backend" is unix:/path or a host:port address. ` + addressRule

@@ -58,7 +58,6 @@ func checkForwardService(p Passage) error {
 
 // checkProtocol returns an error if p has an unknown protocol, or a name or option that does not fit its protocol.
 func (p Passage) checkProtocol() error {
-	const allowHint = ` requires allow, with role:NAME, node IDs, or "*" for every member`
 	protocol := cmp.Or(p.Protocol, ProtocolGRPC)
 	switch protocol {
 	case ProtocolGRPC:
@@ -66,13 +65,9 @@ func (p Passage) checkProtocol() error {
 			return errors.New(`a gRPC service name cannot contain hyphens; for all services of a gRPC server, use --protocol grpc-app, ` +
 				`and for a TCP service, use --protocol tcp or protocol = "tcp"`)
 		}
-	case ProtocolTCP:
+	case ProtocolTCP, ProtocolGRPCApp, ProtocolHTTPProxy:
 		if !p.Allow.IsSet() {
-			return errors.New("TCP" + allowHint)
-		}
-	case ProtocolGRPCApp, ProtocolHTTPProxy:
-		if !p.Allow.IsSet() {
-			return errors.New(protocol + allowHint)
+			return errors.New(`the rule requires allow, with role:NAME, node IDs, or "*" for every member`)
 		}
 	default:
 		return errors.New("unsupported protocol " + quoted(protocol) + ", expected grpc, grpc-app, tcp or http-proxy")

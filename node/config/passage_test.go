@@ -16,8 +16,8 @@ var someID, otherID = pki.ID{1}.String(), pki.ID{2}.String()
 func TestRuleErrors(t *testing.T) {
 	const route, forward = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1'\n", "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
 	for text, want := range map[string]string{
-		route + "protocol = 'tcp'":                                       "TCP requires allow",
-		forward + "protocol = 'tcp'":                                     "TCP requires allow",
+		route + "protocol = 'tcp'":                                       "requires allow",
+		forward + "protocol = 'tcp'":                                     "requires allow",
 		route + "protocol = 'udp'":                                       `unsupported protocol "udp"`,
 		route + "allow = ['web-1']":                                      `allow entry "web-1" is not a full node ID, role:NAME or "*"`,
 		route + "allow = ['']":                                           "not a full node ID",
@@ -80,7 +80,7 @@ func TestAllowList(t *testing.T) {
 		list         AllowList
 		first, other bool // whether the list allows someID and otherID
 	}{
-		{AllowList{}, true, true},
+		{AllowList{}, false, false},
 		{Allow(), false, false},
 		{Allow(someID), true, false},
 		{Allow(someID, "*"), true, true},

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
@@ -152,45 +151,5 @@ func TestAuditThroughARelay(t *testing.T) {
 		testutil.NoError(n.t, callEcho(caller.dialPeer(provider.name), 0))
 		n.advance(time.Second)
 		log.want(n.t, 1, "service called", caller.ID().String(), "service=test.Echo", `address="via `)
-	})
-}
-
-// A node logs a warning whenever a rule changes from a restricted allow list to one that allows every member.
-func TestOpeningARuleWarns(t *testing.T) {
-	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		var log logCapture
-		t, n := nw.t, nw.startFounder(log.attach, withEcho, forwarding)
-		ops := node.Allow("role:ops")
-		handler := func(event string, list node.AllowList) config.Handler {
-			return config.Handler{Event: []string{event}, Run: []string{n.dir}, Timeout: time.Second, Allow: list}
-		}
-		for _, step := range []struct {
-			list   node.AllowList
-			warned int // the total number of warnings for each rule so far
-		}{
-			{node.Allow("*"), 0}, // open from the start
-			{ops, 0},
-			{node.Allow(), 0},     // allows nobody
-			{node.AllowList{}, 1}, // an unset list allows every member
-			{node.Allow("*"), 1},  // already open
-			{ops, 1},
-			{node.Allow("role:ops", "*"), 2},
-		} {
-			cfg := n.cfg
-			cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:1", NoHealthCheck: true, Allow: step.list}}
-			cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0", Allow: step.list}}
-			cfg.On = []config.Handler{handler("broadcast:x", step.list), handler("broadcast:x", node.AllowList{}),
-				handler("query:y", step.list), handler("query", node.AllowList{})}
-			cfg.On[1].Timeout = time.Minute // or it would be a duplicate
-			if step.list == ops {
-				// Removing this handler in the next step opens the query, because the handler for all queries takes over.
-				cfg.On = append(cfg.On, handler("query:z", ops))
-			}
-			n.reload(cfg)
-			for _, rule := range []string{"route a.B", "forward a.C", "handler broadcast:x", "handler query:y"} {
-				log.want(t, step.warned, "WARN", "allows every member", rule)
-			}
-		}
-		log.want(t, 2, "WARN", "handler query:z")
 	})
 }

@@ -144,10 +144,10 @@ func benchWays(b *testing.B) []benchWay {
 	backend := benchServer(b, plaintext)
 	withOwnService := node.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
 	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
-		c.Routes = []config.Passage{{Service: benchRouted, Address: backend}}
+		c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: config.Allow("*")}}
 	})
 	near := benchNode(b, "near", node.Options{}, func(c *config.Config) {
-		c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0"}}
+		c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 	})
 	token, _, err := far.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1})
 	if err != nil {

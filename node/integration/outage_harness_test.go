@@ -101,7 +101,7 @@ func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 	return n.add(append([]func(*testNode){local, patient, func(tn *testNode) {
 		tn.cfg.Forwards = []config.Passage{
 			{Service: "echo", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: node.Allow("*")},
-			{Service: "test.Echo", Address: "127.0.0.1:0"},
+			{Service: "test.Echo", Address: "127.0.0.1:0", Allow: config.Allow("*")},
 		}
 	}}, changes...)...)
 }

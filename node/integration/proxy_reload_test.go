@@ -83,8 +83,8 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 			return l, err
 		}
 		cfg := p.own.cfg
-		cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:9"}}
-		cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0"}, {Service: "a.D", Address: p.backend.at}}
+		cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
+		cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0", Allow: config.Allow("*")}, {Service: "a.D", Address: p.backend.at, Allow: config.Allow("*")}}
 		if err := p.own.Reload(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "forward a.D") {
 			t.Fatalf("Reload: got %v, want an error about forward a.D", err)
 		}
@@ -220,9 +220,9 @@ func TestServicesShareAPort(t *testing.T) {
 		unrelated := &backend{health: health.NewServer()}
 		unrelated.open(p.testNetwork, "127.0.0.1:0")
 		defer unrelated.close()
-		other := p.joinServer(2, p.far, func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at}} })
+		other := p.joinServer(2, p.far, func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at, Allow: config.Allow("*")}} })
 		defer other.stop()
-		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Passage{Service: healthName, Address: p.backend.at})
+		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Passage{Service: healthName, Address: p.backend.at, Allow: config.Allow("*")})
 		p.far.reload(p.far.cfg)
 		p.backend.health.SetServingStatus("only.Here", grpc_health_v1.HealthCheckResponse_SERVING)
 
@@ -233,7 +233,7 @@ func TestServicesShareAPort(t *testing.T) {
 		}
 		at := free.Addr().String()
 		_ = free.Close()
-		p.own.cfg.Forwards = []config.Passage{{Service: backendName, Address: at}, {Service: healthName, Address: at}}
+		p.own.cfg.Forwards = []config.Passage{{Service: backendName, Address: at, Allow: config.Allow("*")}, {Service: healthName, Address: at, Allow: config.Allow("*")}}
 		p.own.reload(p.own.cfg)
 		p.waitFor(10*time.Second, "both health services are known", func() bool { return len(p.own.Serving(healthName)) == 2 })
 		defer func(old *grpc.ClientConn) { _ = old.Close() }(p.conn)
@@ -251,7 +251,7 @@ func TestTwoServersShareAPort(t *testing.T) {
 	const healthName, reflectionName, bankName = "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "bank.Api"
 	rules := func(address string, services ...string) (all []config.Passage) {
 		for _, service := range append(services, healthName, reflectionName) {
-			all = append(all, config.Passage{Service: service, Address: address})
+			all = append(all, config.Passage{Service: service, Address: address, Allow: config.Allow("*")})
 		}
 		return all
 	}
@@ -293,7 +293,7 @@ func TestTwoServersShareAPort(t *testing.T) {
 		_, err := ask(p.t.Context(), p.conn, "/"+reflectionName+"/ServerReflectionInfo", "")
 		p.expectCode("reflection", err, codes.Unavailable)
 		expectContains(t, "the error of reflection", err.Error(), "give each server its own port")
-		if got := p.own.parts.Services.Forwards.Check(p.t.Context(), config.Passage{Service: reflectionName, Address: at})[0]; got.Reason != reason.SplitPort {
+		if got := p.own.parts.Services.Forwards.Check(p.t.Context(), config.Passage{Service: reflectionName, Address: at, Allow: config.Allow("*")})[0]; got.Reason != reason.SplitPort {
 			t.Errorf("the check of reflection: got %+v, want the reason split_port", got)
 		}
 	})

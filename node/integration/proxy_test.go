@@ -200,13 +200,13 @@ func local(tn *testNode) {
 
 // routing configures a node with a route to b.
 func routing(b *backend) func(*testNode) {
-	return func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at}} }
+	return func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at, Allow: config.Allow("*")}} }
 }
 
 // forwarding configures a node with a forward to the backend's service.
 func forwarding(tn *testNode) {
 	local(tn)
-	tn.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0"}}
+	tn.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 }
 
 // A proxyFixture has a backend behind a route on the node far, and a client connection to a forward on the node own.
@@ -528,7 +528,7 @@ func TestProxySizeLimits(t *testing.T) {
 func TestRouteConflictsWithAGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
-		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9"}}
+		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
 		_, err := node.Start(nw.t.Context(), a.dir, a.cfg, node.Options{Services: new(echoService).register, Allow: openServices})
 		if want := `open node: route "test.Echo": the program already serves it through Options.Services or Node.Listen`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

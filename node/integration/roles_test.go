@@ -192,11 +192,11 @@ func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 		root := nw.startFounder()
 		db := nw.joinServer(1, root, allowing(func(tn *testNode) {
 			routing(b)(tn)
-			tn.cfg.Routes = append(tn.cfg.Routes, config.Passage{Service: "pg", Address: l.Addr().String(), Protocol: config.ProtocolTCP, ProxyProtocol: true})
+			tn.cfg.Routes = append(tn.cfg.Routes, config.Passage{Service: "pg", Address: l.Addr().String(), Protocol: config.ProtocolTCP, ProxyProtocol: true, Allow: config.Allow("*")})
 		}, "role:web"))
 		web := nw.joinServer(2, root, allowing(func(tn *testNode) {
 			forwarding(tn)
-			tn.cfg.Forwards = append(tn.cfg.Forwards, config.Passage{Service: "pg", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP})
+			tn.cfg.Forwards = append(tn.cfg.Forwards, config.Passage{Service: "pg", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")})
 		}, "role:db"))
 		defer stopAll([]*testNode{web, db, root})
 		forward := nw.dialForward(web.Info().Forwards[0])

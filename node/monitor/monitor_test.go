@@ -111,6 +111,7 @@ g2g_finding{kind="expiring",severity="warning"} 0
 g2g_finding{kind="forward",severity="warning"} 0
 g2g_finding{kind="grpc_version",severity="warning"} 0
 g2g_finding{kind="isolated",severity="error"} 0
+g2g_finding{kind="no_allow_list",severity="error"} 0
 g2g_finding{kind="no_relay",severity="warning"} 0
 g2g_finding{kind="old_release",severity="warning"} 0
 g2g_finding{kind="outage",severity="warning"} 0

@@ -261,7 +261,7 @@ func (f *fleet) roles() {
 	const service = "shop.Ledger"
 	route := func(n *node.Node) {
 		cfg := f.configs[n]
-		cfg.Routes = []config.Passage{{Service: service, Address: "127.0.0.1:1", NoHealthCheck: true}}
+		cfg.Routes = []config.Passage{{Service: service, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")}}
 		if err := n.Reload(f.Context(), cfg); err != nil {
 			f.Fatal(err)
 		}

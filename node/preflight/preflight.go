@@ -1,4 +1,4 @@
-// Package preflight checks, for the g2g command, whether a node could start with given settings. It
+// Package preflight checks whether a node could start with given settings. It
 // must not open any of the node's ports.
 // This package is not meant for programs to import.
 package preflight
@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/view"
@@ -38,6 +39,17 @@ func Check(cfg config.Config, mode pki.Mode, depth int) error {
 
 // CheckEnvironment returns an error if cfg selects a variable of this process that is not valid.
 func CheckEnvironment(cfg config.Config) error { return outbound.CheckEnvironment(cfg.Outbound.Proxy) }
+
+// Unlisted returns the rules of cfg that lack an allow list. They do not keep a node from starting, but serve no one.
+func Unlisted(cfg config.Config) []report.Unlisted { return services.Unlisted(&cfg) }
+
+// IsRestriction reports whether the default of a setting can share more data, or allow more access, than a value that an
+// operator chose. A node must not start with the default by accident.
+func IsRestriction(key string) bool { return slices.Contains(restrictions, key) }
+
+var restrictions = []string{
+	"gossip.listen", "register.listen", "outbound.proxy", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
+}
 
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later
 // needs to revoke its certificates and to leave.

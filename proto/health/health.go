@@ -42,6 +42,7 @@ const (
 	RelayThrottled Kind = "relay_throttled"
 	GRPCVersion    Kind = "grpc_version"
 	OldRelease     Kind = "old_release"
+	NoAllowList    Kind = "no_allow_list"
 )
 
 // Severities of findings.
@@ -68,6 +69,7 @@ var Classes = []Class{
 	{Evicted, Error, true, "the node is no longer a member of its network"},
 	{Stalled, Error, true, "the node is stalled"},
 	{Unreachable, Error, true, "peers cannot connect to the node"},
+	{NoAllowList, Error, true, "a rule has no allow list, so it serves no one"},
 	{Connecting, Warning, true, "peers may not be able to call the node yet"},
 	{Synchronizing, Warning, true, "the node is still fetching the grants of roles"},
 	{Isolated, Error, false, "the node is isolated"},
@@ -111,9 +113,16 @@ type Local struct {
 	Missing *Loss
 
 	OldPeers []string // names of the members that run a release before 0.8
+	Unlisted []UnlistedRule
 
 	DataAdvice      string // what to do about DataError, if that is known
 	IsolationAdvice string // what to do about reaching no peer, once the node has warned of that
+}
+
+// An UnlistedRule is a route, forward or handler that lacks an allow list.
+type UnlistedRule struct {
+	Name    string
+	Command string // gives it a list
 }
 
 // Of returns the findings that the node reported in s. If s is from a recording that has no
@@ -167,6 +176,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		if local.AwaitsRoles {
 			d.add(Synchronizing, "allow lists cannot check roles yet", "wait; the node stops waiting for its peers 10 s after it starts")
 		}
+		d.unlisted()
 		d.peers()
 		d.oldPeers()
 		d.expiry()
@@ -281,6 +291,21 @@ func (d *diagnosis) peers() {
 	case loss.Outage():
 		d.add(Outage, loss.text(), advice)
 	}
+}
+
+// unlisted reports the rules that lack an allow list, and says how to repair the first.
+func (d *diagnosis) unlisted() {
+	rules := d.local.Unlisted
+	if len(rules) == 0 {
+		return
+	}
+
+	detail := rules[0].Name
+	if len(rules) > 1 {
+		detail += fmt.Sprintf(" and %d more", len(rules)-1)
+	}
+	d.add(NoAllowList, detail, "run "+rules[0].Command+", with '*' instead of the role for every member; "+
+		"if the rule comes from an environment variable, add the option allow=role:ROLE there")
 }
 
 // oldPeers reports the members that the node refuses because of their release.

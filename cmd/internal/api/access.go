@@ -74,13 +74,8 @@ func EntryID(entry string) string {
 	return id
 }
 
-// AllowEntries returns the entries of a list, or "*" if it is absent.
-func AllowEntries(list config.AllowList) []string {
-	if !list.IsSet() {
-		return []string{config.AnyMember}
-	}
-	return cli.NonNil(list.Entries())
-}
+// AllowEntries returns the entries of a list. The result is not nil, so that JSON shows an empty list.
+func AllowEntries(list config.AllowList) []string { return cli.NonNil(list.Entries()) }
 
 // CommandLine formats a handler's program and arguments as a shell would read them.
 func CommandLine(run []string) string {

@@ -67,7 +67,7 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 	}{
 		{[]config.Handler{on("query:a", "/a", id)}, []config.Handler{on("query:a", "/b", id)},
 			"[" + id + " gains access to the handler for query:a (/b)]"},
-		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}, From: []string{}}},
+		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}, }},
 			"[every member that is not in the list gains access to the handler for dead (/a)]"},
 		{[]config.Handler{on("dead", "/a", id+"@2026-01-02T15:04:05Z")}, []config.Handler{on("dead", "/a", id)},
 			"[" + id + ", as an evicted ID that has joined again, loses access to the handler for dead (/a)]"},
@@ -124,7 +124,7 @@ func TestDiffAccessWithRoles(t *testing.T) {
 // pair, the wider configuration comes first.
 func TestOnlyAWiderListenerIsAGain(t *testing.T) {
 	with := func(sources, mode string) config.Config {
-		return config.Config{Forwards: []config.Passage{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode}}}
+		return config.Config{Forwards: []config.Passage{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode, Allow: config.Allow("*")}}}
 	}
 	for _, c := range [][2]config.Config{
 		{with("10.0.0.0/8", ""), with("10.1.0.0/16 10.2.0.1", "")},

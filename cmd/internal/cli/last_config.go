@@ -9,18 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/preflight"
 	"github.com/g2g-net/g2g/node/store"
 )
-
-// restrictions are the settings whose defaults can share more data or allow more access than the
-// value that an operator chose.
-var restrictions = []string{
-	"gossip.listen", "register.listen", "outbound.proxy", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
-}
 
 // RememberConfig copies g2g.toml, which must be valid, so that [FindConfigLoss] can notice its loss.
 // Without the copy that check is skipped, so a failure to write it is not an error.
@@ -82,8 +76,7 @@ func (a *App) CheckConfigLoss(dir string) error {
 
 // FindConfigLoss reports whether g2g.toml is missing, empty or cut off, although it had settings when it was last used.
 // now is the configuration as it loads at present. A cut at the end of a line looks like a deliberate edit, so it counts
-// only if it removes the allow list of a rule, or removes several lines that include one of the restrictions.
-// FindConfigLoss also reports what [FindEmptiedFrom] finds.
+// only if it opens a handler to every member, or removes several lines that include a restriction.
 func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
 	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
 		return loss, false // the copy is from an earlier node
@@ -102,7 +95,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	}
 	missingTail, isPrefix := bytes.CutPrefix(lastData, data)
 	if !isPrefix {
-		return FindEmptiedFrom(last.Config, now.Config)
+		return loss, false
 	}
 
 	remaining, _ := config.LoadFile(path)
@@ -118,7 +111,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 		overridden := current[i].Origin != "default" && !strings.HasPrefix(current[i].Origin, "file ")
 		if e.Value != current[i].Value && !overridden {
 			lostKeys = append(lostKeys, SettingName(e.Key))
-			loss.Unsafe = loss.Unsafe || slices.Contains(restrictions, e.Key)
+			loss.Unsafe = loss.Unsafe || preflight.IsRestriction(e.Key)
 		}
 	}
 
@@ -127,7 +120,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	if cut {
 		atLineEnd := data[len(data)-1] == '\n' || missingTail[0] == '\n' || missingTail[0] == '\r'
 		severalLines := bytes.ContainsRune(bytes.TrimSpace(missingTail), '\n')
-		if atLineEnd && !opensRule(last.Config, remaining.Config) && (!loss.Unsafe || !severalLines) {
+		if atLineEnd && !opensHandler(last.Config, remaining.Config) && (!loss.Unsafe || !severalLines) {
 			return ConfigLoss{}, false
 		}
 		loss.What, loss.Unsafe = path+" is cut off, and has lost settings", true
@@ -138,46 +131,14 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	return loss, cut || len(lostKeys) > 0
 }
 
-// FindEmptiedFrom reports whether a handler that was restricted in last has an empty from list in
-// now, which allows everyone. It recognizes a handler that has kept its command or one of its events.
-func FindEmptiedFrom(last, now config.Config) (loss ConfigLoss, lost bool) {
-	// hasHandler reports whether c has a handler with the command and events of h, which is restricted or open as
-	// specified.
-	hasHandler := func(c config.Config, h config.Handler, restricted bool) bool {
-		return slices.ContainsFunc(c.On, func(other config.Handler) bool {
-			_, everyone := other.AllowList().IDs()
-			return everyone != restricted && slices.Equal(other.Run, h.Run) && slices.Equal(other.Event, h.Event)
-		})
-	}
-
-	for _, h := range now.On {
-		// Consider only a handler with from = [] that was not already open.
-		if h.From == nil || len(h.From) > 0 || hasHandler(last, h, false) {
-			continue
-		}
-
-		for _, old := range last.On {
-			related := slices.Equal(old.Run, h.Run) || slices.ContainsFunc(old.Event, func(e string) bool { return slices.Contains(h.Event, e) })
-			if related && hasHandler(last, old, true) && !hasHandler(now, old, true) {
-				return ConfigLoss{
-					What:   "the from list of the handler for " + List(h.Event) + " has been emptied, which would let every member run it",
-					Remedy: "in " + config.FileName + `, replace from = [] with allow = [] for no one, or with allow = ["*"] for everyone`,
-					Unsafe: true,
-				}, true
-			}
-		}
-	}
-	return loss, false
-}
-
-// opensRule reports whether cutting the file last down to remaining has removed the allow list of a rule. Only the final
-// rule of each kind can have been cut.
-func opensRule(last, remaining config.Config) bool {
-	opened := func(last, remaining []config.Passage) bool {
-		i := len(remaining) - 1
-		return i >= 0 && i < len(last) && remaining[i].Allow != last[i].Allow
-	}
+// opensHandler reports whether cutting the file last down to remaining has removed the allow list of a handler that runs
+// for every member without one. Only the final handler can have been cut.
+func opensHandler(last, remaining config.Config) bool {
 	i := len(remaining.On) - 1
-	handlerOpened := i >= 0 && i < len(last.On) && remaining.On[i].AllowList() != last.On[i].AllowList()
-	return opened(last.Routes, remaining.Routes) || opened(last.Forwards, remaining.Forwards) || handlerOpened
+	if i < 0 || i >= len(last.On) {
+		return false
+	}
+	_, wasOpen := last.On[i].AllowList().IDs()
+	_, isOpen := remaining.On[i].AllowList().IDs()
+	return isOpen && !wasOpen
 }

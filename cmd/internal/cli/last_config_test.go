@@ -3,7 +3,6 @@ package cli
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -19,11 +18,10 @@ func TestFindConfigLoss(t *testing.T) {
 		local   = "name = \"a\"\ndata.rate = \"0\"\n"
 		tagged  = "tags = [\"zone=eu\"]\n"
 		route   = "[[route]]\nservice = \"test.Echo\"\nbackend = \"127.0.0.1:5432\"\n"
-		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"//bin/true\"]\n# on" // a handler, cut off in a comment
+		cut     = "[[on]]\nevent = [\"alive\"]\nrun = [\"//bin/true\"]\n# on" // a handler, cut off in a comment
 	)
 	onlyOneMember := " = [\"" + pki.ID{1}.String() + "\"]\n"
 	handler := cut + "ly one sender\nfrom" + onlyOneMember
-	emptied := cut + "\nfrom = []\n"
 	for name, c := range map[string]struct {
 		last, now    string
 		rate         string // G2G_DATA_RATE
@@ -40,13 +38,9 @@ func TestFindConfigLoss(t *testing.T) {
 		"replaced":                  {last: local, now: tagged},
 		"cut before a from list":    {last: handler, now: cut, lost: true, unsafe: true},
 		"cut at the from line":      {last: handler, now: cut + "ly one sender\n", lost: true, unsafe: true},
-		"cut at the allow line":     {last: route + "allow" + onlyOneMember, now: route, lost: true, unsafe: true},
+		"route cut at its list":     {last: route + "allow" + onlyOneMember, now: route}, // it then serves no one
 		"cut at a handler's allow":  {last: cut + "\nallow = []\n", now: cut + "\n", lost: true, unsafe: true},
-		"from emptied":              {last: handler, now: emptied, lost: true, unsafe: true},
-		"from emptied, run changed": {last: handler, now: strings.Replace(emptied, "true", "false", 1), lost: true, unsafe: true},
-		"from always empty":         {last: emptied, now: tagged + emptied},
 		"from replaced with allow":  {last: handler, now: cut + "\nallow = []\n"},
-		"open handler added":        {last: handler, now: handler + strings.Replace(emptied, "broadcast", "dead", 1)},
 		"cut at a restriction":      {last: local + tagged, now: "name = \"a\"\n", lost: true, unsafe: true},
 		"last rule deleted":         {last: local + route + "allow" + onlyOneMember, now: local},
 		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},

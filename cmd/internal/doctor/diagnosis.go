@@ -14,6 +14,7 @@ var checkOf = map[health.Kind]string{
 	health.Stalled: "heartbeat", health.Unreachable: "ports", health.DiskFailing: "disk", health.DiskSlow: "disk",
 	health.Isolated: "peers", health.Partitioned: "peers", health.Outage: "peers", health.Alone: "peers",
 	health.NoRelay: "relay", health.RelayThrottled: "relay", health.GRPCVersion: "version", health.OldRelease: "version",
+	health.NoAllowList: "config",
 }
 
 // levelOf returns the level of a node's finding.
@@ -27,6 +28,10 @@ func levelOf(kind health.Kind, severity string) string {
 // diagnosis reports the findings of the running node.
 func (d *doctor) diagnosis(p api.Picture) {
 	for _, f := range p.Self.Status.Findings {
+		if f.Kind == health.NoAllowList && d.reportedKind(f.Kind) {
+			continue // the check of the file has named each rule
+		}
+
 		found := Finding{Level: levelOf(f.Kind, f.Severity), Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
 		if f.Kind == health.Unjoined {
 			found.Hint = "join a network with g2g join" + d.atDir()

@@ -159,6 +159,7 @@ func (d *doctor) examine(ctx context.Context) {
 	loaded, configValid := d.config()
 	if configValid {
 		d.restartable(ctx, loaded.Config)
+		d.allowLists(loaded)
 		d.programs(loaded.Config)
 	}
 	d.clock()

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // stopped checks whether a node could start in the data directory.
@@ -63,6 +64,13 @@ func (d *doctor) restartable(ctx context.Context, c config.Config) {
 		d.problem("config", hint, "%v", err)
 	case warning != "":
 		d.warn("config", hint, "%s", warning)
+	}
+}
+
+// allowLists reports each rule that lacks an allow list.
+func (d *doctor) allowLists(loaded config.Loaded) {
+	for _, m := range local.MissingLists(loaded, d.atDir()) {
+		d.found = append(d.found, Finding{Level: LevelProblem, Check: "config", What: m.What, Hint: m.Remedy, Kind: health.NoAllowList})
 	}
 }
 

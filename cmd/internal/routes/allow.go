@@ -48,9 +48,8 @@ func allowCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, editLists 
 	c.Short = "Add members to a " + string(kind) + "'s allow list, or remove them"
 	c.Long = fmt.Sprintf(`Adds each MEMBER to the allow list of a %s, or removes it with --remove.
 
-A rule without a list is open to every member, so the first one that you add excludes all the
-others. Removing the last one leaves a list that allows no one. Naming a member that was evicted and
-has joined again lets it back in.
+Removing the last member leaves a list that allows no one. Naming a member that was evicted and has
+joined again lets it back in.
 
 --remove changes nothing and exits with status 5 if a member is not in the list, or with status 1 if
 the rule would still allow every member. It warns if a member keeps access through a role.`, kind) + ruleEditHelp
@@ -128,10 +127,15 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 
 	for _, list := range lists {
 		rest := api.Matching(list.Entries(), func(entry string) bool { return indexOfMember(ids, entry) < 0 })
-		if !list.IsSet() || slices.Contains(rest, config.AnyMember) {
+		if !list.IsSet() {
+			return "", &cli.Failure{
+				Why: errors.New("the rule has no allow list"), Hint: "name the members to allow with " + command + " MEMBER...", Code: cli.ExitFailed,
+			}
+		}
+		if slices.Contains(rest, config.AnyMember) {
 			return "", &cli.Failure{
 				Why:  errors.New("every member is allowed, so a removal would have no effect"),
-				Hint: "name the members that keep access with " + command + " MEMBER..., then remove '*' if it is listed", Code: cli.ExitFailed,
+				Hint: "name the members that keep access with " + command + " MEMBER..., then remove '*'", Code: cli.ExitFailed,
 			}
 		}
 

@@ -39,9 +39,9 @@ service, and standard output receives only what the service sends. The end of in
 The command exits when both sides have closed, with status 0 only if the connection ended normally.
 If standard input is a terminal, it exits as soon as the service closes.
 
-PEER is a node ID, role:NAME, or a name or ID prefix that exactly one member has. Without PEER, the
-command uses the nearest provider that this node's forwards for the service allow, whatever their
-tags. If there are none, it uses the nearest provider, which can be any member.`,
+PEER is a node ID, role:NAME, '*' for any member, or a name or ID prefix that exactly one member has.
+Without PEER, the command uses the nearest provider that this node's forwards for the service allow,
+whatever their tags. If there are no such forwards, it exits with status 2.`,
 		Example: "  ssh -o ProxyCommand='g2g connect ssh %h' web-1\n  printf 'PING\\r\\n' | g2g connect redis role:cache",
 		Args:    cli.ExactArgs(1, "SERVICE", "PEER"),
 		ValidArgsFunction: func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -64,7 +64,7 @@ tags. If there are none, it uses the nearest provider, which can be any member.`
 }
 
 // connect connects the standard streams to a service until the connection ends. The slice peer holds the PEER
-// argument, or is empty if any provider will do.
+// argument, or is empty if the node's forwards name the providers.
 func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
 	p, err := node.Picture(ctx)
 	if evicted := p.Self.Status.Evicted; evicted != "" {
@@ -77,6 +77,12 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	}
 	if err != nil {
 		return err
+	}
+	name, _, _ := strings.Cut(service, "?")
+	hasForward := slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return config.Passage{Service: f.Service}.Name() == name })
+	if len(peer) == 0 && !hasForward {
+		return cli.WrongUsage("missing argument PEER, because this node has no forward for "+cli.Printable(name),
+			"name the members that may provide it, with role:ROLE, a member's name, or '*' for every member")
 	}
 	if slices.Contains(request.GetAllow(), p.Self.ID) {
 		return cli.WrongUsage(fmt.Sprintf("cannot connect to %q: it is the local node", peer[0]), "connect to the backend in g2g route list directly")
@@ -160,7 +166,7 @@ func explainLoss(ctx context.Context, node *api.Client, check health.Check, caus
 // connectFailure returns the error for a check that has failed.
 func connectFailure(c health.Check, service string, peer []string) error {
 	f := &cli.Failure{Why: fmt.Errorf("%s: %s", service, c), Hint: c.Advice, Code: cli.ExitUnreachable}
-	switch named := len(peer) > 0; {
+	switch named := len(peer) > 0 && peer[0] != config.AnyMember; {
 	case c.Cause == health.CauseNoProvider && named:
 		f.Why = fmt.Errorf("no other member that matches %q provides %s", peer[0], service)
 		f.Code = cli.ExitNobody

@@ -48,9 +48,9 @@ its address, and their lists and tags then apply instead of those of '*'.
 Any user on this host can connect to a loopback port, and only the node's user to a Unix socket.
 Any other address requires --source.
 
-Only the members in --allow are used as providers. Every protocol but grpc requires it, because any
-member can claim to provide a service and would then receive the client's password. This node's own
-route is a provider too if the list allows it; for tcp and grpc, that also requires --local.
+Only the members in --allow are used as providers. It is required, because any member can claim to
+provide a service and would then receive the client's password. This node's own route is a provider
+too if the list allows it; for tcp and grpc, that also requires --local.
 
 --replace also deletes the forwards with the same service and tags at other addresses, and names
 them. If one has a different allow list than the forward at --listen, the command changes nothing,

@@ -41,7 +41,8 @@ func handlerAddCommand(a *cli.App) *cobra.Command {
 program must exist. It runs as the node's user, without a shell, and reads the input from stdin.
 
 Only the queries and broadcasts of the members in --allow, and events about them, run the program.
-Without --allow, those of every member do. --replace changes the handler that has exactly these events.` + ruleAddHelp,
+--allow is required for queries, broadcasts and '*'. Without it, a handler of other events runs for
+every member. --replace changes the handler that has exactly these events.` + ruleAddHelp,
 		Example: `  g2g handler add broadcast:deploy --allow role:ops --timeout 5m -- /usr/local/bin/deploy
   g2g handler add alive dead left -- /bin/sh /etc/g2g/balancer.sh`,
 	}
@@ -81,7 +82,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 					return edit, err
 				}
 			case given.Run == nil:
-				return edit, cli.WrongUsage("missing PROGRAM", "write it after --, as in g2g handler add query:uptime -- /usr/bin/uptime")
+				return edit, cli.WrongUsage("missing PROGRAM", "write it after --, as in g2g handler add query:uptime --allow role:ops -- /usr/bin/uptime")
 			case exists && i < 0:
 				return edit, &cli.Failure{
 					Why:  fmt.Errorf("%s already has a handler with other settings", cli.List(given.Event)),
@@ -93,9 +94,12 @@ Without --allow, those of every member do. --replace changes the handler that ha
 				h = mergeHandler(file.On[i], given, c.Flags().Changed)
 			}
 			if edit, err = config.EditHandler(i, &h); err != nil {
-				err = cli.WrongUsage("invalid handler: "+err.Error(), "see g2g handler add --help")
+				return edit, cli.WrongUsage("invalid handler: "+err.Error(), "see g2g handler add --help")
 			}
-			return edit, err
+			if !h.AllowList().IsSet() {
+				return edit, missingAllow("run the handler")
+			}
+			return edit, nil
 		})
 		if err != nil {
 			return err
@@ -132,7 +136,7 @@ func eventsAndProgram(c *cobra.Command, args []string) (events, run []string, er
 // isRepeat reports whether old already has the program, options and allowed members of given.
 func isRepeat(old, given config.Handler) bool {
 	return isSameRun(old.Run, given.Run) && old.Timeout == given.Timeout && old.FailureOutput == given.FailureOutput &&
-		replaceList(old.AllowList(), given.Allow) == old.AllowList()
+		replaceList(old.AllowList(), given.AllowList()) == old.AllowList()
 }
 
 // isSameRun reports whether two command lines are equal. The program's path can be written in several ways, such as
@@ -161,14 +165,8 @@ func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) confi
 	return h
 }
 
-// reportHandler prints a handler that was added, and warns if any member can make it run at will.
+// reportHandler prints a handler that was added.
 func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bool, f *cli.Format) error {
-	runsOnRequest := len(h.Queries()) > 0 || slices.ContainsFunc(h.Event, func(event string) bool {
-		return strings.HasPrefix(event, "broadcast") || strings.HasPrefix(event, "user")
-	})
-	if _, everyone := h.AllowList().IDs(); everyone && runsOnRequest {
-		a.Warn("every member can run this handler; to restrict it, run g2g handler allow %s MEMBER", cli.ShellWord(h.Event[0]))
-	}
 	if h.FailureOutput {
 		a.Warn("if this handler fails, the sender gets its output; to prevent that, add --replace --failure-output=false")
 	}
@@ -232,7 +230,10 @@ func handlerAllowCommand(a *cli.App) *cobra.Command {
 			return config.Edit{}, err
 		}
 		h := file.On[i]
-		h.Allow, h.From = h.AllowList(), nil // a from list becomes the equivalent allow list
+		if h.From != nil { // it becomes the equivalent allow list
+			h.Allow = h.AllowList()
+			h.From = nil
+		}
 		if err := change(&h.Allow); err != nil {
 			return config.Edit{}, err
 		}

@@ -52,8 +52,7 @@ func routeAddCommand(a *cli.App) *cobra.Command {
 Names consist of letters, digits, underscores and dots, and must not start with a digit. A name of
 your choice can also contain hyphens, as in redis-cache.
 
-Only the members in --allow can use the route. It is optional only for --protocol grpc, where every
-member can call a route that has no list.` + ruleAddHelp,
+Only the members in --allow, which is required, can use the route.` + ruleAddHelp,
 		Example: `  g2g route add etcd-prod --protocol grpc-app --backend 127.0.0.1:2379 --allow role:app
   g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow role:web,laptop`,
 	}

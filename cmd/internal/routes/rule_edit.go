@@ -35,6 +35,11 @@ restored. If the node is not running, only the file is changed.`
 
 const allowUsage = "members to allow, by role:NAME, node ID or name, or '*' for all; can be repeated"
 
+// missingAllow returns the error for a new rule without a list, whose members would do what purpose says.
+func missingAllow(purpose string) error {
+	return cli.WrongUsage("missing --allow", "name the members that may "+purpose+", as in --allow role:ROLE, or pass --allow '*' for every member")
+}
+
 // A ruleReport prints the rules that a running node has just accepted.
 type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
 
@@ -128,10 +133,6 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 
 	for _, p := range added {
 		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
-		if r.replace && !p.Allow.IsSet() && len(replaced) == 0 {
-			a.Warn("there is no %s for %s to replace, so this adds one that allows every member", r.kind, p.Name())
-		}
-
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
@@ -148,9 +149,6 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		}
 	}
 
-	if r.kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
-		a.Warn("without --allow, any member can provide the service and receive its calls")
-	}
 	for _, warning := range (config.Config{Forwards: added, Proxy: before.Proxy}).Warnings() {
 		a.Warn("%s", warning)
 	}
@@ -167,7 +165,7 @@ func isSingleService(p config.Passage) bool {
 func suggestApplication(a *cli.App, p config.Passage) {
 	if isSingleService(p) && !strings.Contains(p.Name(), ".") {
 		a.Note("this rule carries only a gRPC service whose full name is %s; for all services of a gRPC server, "+
-			"pass --protocol grpc-app --replace and --allow", p.Name())
+			"pass --protocol grpc-app --replace", p.Name())
 	}
 }
 

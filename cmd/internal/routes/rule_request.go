@@ -100,14 +100,33 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 				rule.Protocol), "omit --local; to keep calls away from this node, leave it out of --allow")
 		}
 
-		checked, err := r.kind.Check(rule)
+		checked, err := r.check(rule)
 		if err != nil {
-			return nil, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", r.kind, rule.Service, rule.Address, err),
-				"see g2g "+string(r.kind)+" add --help")
+			return nil, err
 		}
 		rules = append(rules, checked)
 	}
 	return rules, nil
+}
+
+// check returns a rule in canonical form, or a usage error if it is invalid or has no allow list.
+func (r ruleRequest) check(rule config.Passage) (config.Passage, error) {
+	hasList := rule.Allow.IsSet()
+	if !hasList {
+		rule.Allow = config.Allow() // so that every protocol reports a missing list in the same way
+	}
+
+	checked, err := r.kind.Check(rule)
+	switch {
+	case err != nil:
+		return checked, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", r.kind, rule.Service, rule.Address, err),
+			"see g2g "+string(r.kind)+" add --help")
+	case hasList:
+		return checked, nil
+	case r.kind == config.Route:
+		return checked, missingAllow("use the service")
+	}
+	return checked, missingAllow("provide the service")
 }
 
 // merge returns the rule that takes the place of old. With --replace, it has the options of old that

@@ -238,7 +238,7 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		var err error
 		if e.Broadcast != "" {
 			// runBroadcast checks the allow list too. This early check keeps a refused member from filling the queue.
-			err = h.node.AuthorizeBroadcast(e, entry.AllowList())
+			err = h.node.AuthorizeBroadcast(e, entry.allow)
 		}
 		if errors.Is(err, node.ErrStopped) {
 			// The node stopped before it had the grants to check the sender. Queue the job for the next start, and

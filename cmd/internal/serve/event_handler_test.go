@@ -156,6 +156,9 @@ func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 		if list[i].Timeout == 0 {
 			list[i].Timeout = time.Minute
 		}
+		if !list[i].AllowList().IsSet() {
+			list[i].Allow = config.Allow("*")
+		}
 	}
 	environ := []string{"PATH=" + os.Getenv("PATH"), "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
 	environ = append(environ, standInEnviron(h.outDir)...)

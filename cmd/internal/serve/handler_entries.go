@@ -16,6 +16,7 @@ import (
 type handler struct {
 	config.Handler
 	*backlog
+	allow  config.AllowList  // never absent, which the node would reject
 	listed func(pki.ID) bool // reports whether the allow list accepts an ID regardless of its roles
 	roles  []string          // the roles that the allow list names
 }
@@ -119,7 +120,7 @@ func (h *handlers) configure(on []config.Handler) {
 	queries := map[string]config.AllowList{}
 	for _, entry := range h.entries {
 		for _, name := range entry.Queries() {
-			queries[name] = entry.AllowList()
+			queries[name] = entry.allow
 		}
 	}
 	answer := func(ctx context.Context, in []byte) ([]byte, error) { return h.answer(ctx, fanout.NameFrom(ctx), in) }
@@ -136,7 +137,8 @@ func (h *handlers) configure(on []config.Handler) {
 func nextEntries(old []*handler, tables []config.Handler) []*handler {
 	entries := make([]*handler, len(tables))
 	for i, c := range tables {
-		entries[i] = &handler{Handler: c, listed: c.AllowList().Matcher(), roles: c.AllowList().Roles()}
+		list := config.Allow(c.AllowList().Entries()...)
+		entries[i] = &handler{Handler: c, allow: list, listed: list.Matcher(), roles: list.Roles()}
 	}
 	for _, entry := range old {
 		entry.current = nil
@@ -153,7 +155,7 @@ func nextEntries(old []*handler, tables []config.Handler) []*handler {
 			if entry.backlog == nil && i >= 0 {
 				entry.backlog, old[i].current = old[i].backlog, entry
 				// An entry whose events or allow list changed must receive the live members again.
-				entry.announced = entry.announced && slices.Equal(entry.Event, old[i].Event) && entry.AllowList() == old[i].AllowList()
+				entry.announced = entry.announced && slices.Equal(entry.Event, old[i].Event) && entry.allow == old[i].allow
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func (h *handlers) authorizedEntry(ctx context.Context, name string) (*handler, 
 	for entry := h.queryEntry(name); entry != nil; entry = h.queryEntry(name) {
 		// The check can wait for evictions or the disk, so a reload may replace the entry meanwhile.
 		// The loop then checks the new entry.
-		if err := h.node.AuthorizeQuery(ctx, entry.AllowList()); err != nil || h.queryEntry(name) == entry {
+		if err := h.node.AuthorizeQuery(ctx, entry.allow); err != nil || h.queryEntry(name) == entry {
 			return entry, err
 		}
 	}

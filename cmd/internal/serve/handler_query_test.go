@@ -18,6 +18,7 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 	inWorld(t, func(w *world) {
 		other, h := w.newHost("other").join(pki.Server), w.newHost("app")
 		h.cfg.On = []config.Handler{on("any", "query")}
+		h.cfg.On[0].Allow = config.AllowList{}
 		h.cfg.On[0].From = []string{w.founder.ID().String()}
 		h.execute = func(_ context.Context, p *program) error {
 			_, err := fmt.Fprint(p.answer, p.getenv("SERF_QUERY_NAME"))

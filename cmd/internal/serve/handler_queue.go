@@ -202,7 +202,7 @@ func (h *handlers) runBroadcast(q *queue, j *job) {
 
 	// The sender may have lost its authorization while the job was waiting.
 	if err == nil {
-		err = h.node.AuthorizeBroadcast(e, entry.AllowList())
+		err = h.node.AuthorizeBroadcast(e, entry.allow)
 	}
 	if err != nil {
 		h.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",

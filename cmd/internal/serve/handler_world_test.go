@@ -186,7 +186,7 @@ func (l cuttableListener) Accept() (net.Conn, error) {
 // its name in p.run[1].
 func on(program string, events ...string) config.Handler {
 	path, _ := filepath.Abs(program)
-	return config.Handler{Event: events, Run: []string{path, program}, Timeout: time.Hour}
+	return config.Handler{Event: events, Run: []string{path, program}, Timeout: time.Hour, Allow: config.Allow("*")}
 }
 
 // getenv returns the value that the program would see.

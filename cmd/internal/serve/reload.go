@@ -112,14 +112,13 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 			r.origins[s.Key] = next.Origin(s.Key)
 		}
 	}
-	logWarnings(r.log, next.Config)
+	logWarnings(r.log, next)
 	r.logChanges(differences)
 	return differences, nil
 }
 
-// load reads the configuration. It fails if the file that supplies current settings is missing or cut off, or if a
-// handler's from list has become empty, because that is more likely an accident than a request for the defaults.
-// The caller holds mu.
+// load reads the configuration. It fails if the file that supplies current settings is missing or cut off, because
+// that is more likely an accident than a request for the defaults. The caller holds mu.
 func (r *reloader) load() (config.Loaded, error) {
 	path := filepath.Join(r.dir, config.FileName)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -131,13 +130,7 @@ func (r *reloader) load() (config.Loaded, error) {
 	}
 	loaded, err := config.Load(r.dir, r.a.Getenv, r.flags)
 	if info, statErr := os.Stat(path); err == nil && statErr == nil && info.Size() > 0 {
-		// Compare with the running settings first, because FindConfigLoss needs a saved copy of the file,
-		// which may be missing.
-		loss, lost := cli.FindEmptiedFrom(r.current, loaded.Config)
-		if !lost {
-			loss, lost = cli.FindConfigLoss(r.dir, loaded)
-		}
-		if lost {
+		if loss, lost := cli.FindConfigLoss(r.dir, loaded); lost {
 			return config.Loaded{}, fmt.Errorf("%s; %s", loss.What, loss.Remedy)
 		}
 	}

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -17,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/pki"
 )
 
 func TestReload(t *testing.T) {
@@ -105,36 +101,6 @@ func TestReload(t *testing.T) {
 	clitest.WantContains(t, reloadWith("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="proxy.max_message, proxy.window"`,
 		`level=INFO msg="setting takes effect on restart" key=proxy.window running=8MiB wanted=1MiB origin="file `)
-}
-
-// An empty from list allows every member, so a reload refuses to empty one, even if there is no saved copy of the
-// previous g2g.toml to compare with. An empty allow list allows no one, and is accepted.
-func TestReloadRefusesEmptiedFrom(t *testing.T) {
-	dir := t.TempDir()
-	a := cli.NewApp(nil, nil, nil, nil)
-	node := &reloadRecorder{}
-	write := func(list string) {
-		text := fmt.Sprintf("[[on]]\nevent = ['user']\nrun = ['%s']\n%s\n", filepath.Join(dir, "run"), list)
-		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("from = ['" + pki.ID{1}.String() + "']")
-	loaded, err := a.Load(dir, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	log, _ := cli.NewNodeLog(io.Discard, loaded.Config.Log)
-	r := newReloader(a, serveOptions{dir: dir}, log, loaded)
-	r.node = node
-	write("from = []")
-	if _, err := r.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "allow = []") || node.last.On != nil {
-		t.Errorf("from = []: Reload returned %v and applied %v, want an error that suggests allow = []", err, node.last.On)
-	}
-	write("allow = []")
-	if _, err := r.Reload(t.Context()); err != nil || len(node.last.On) != 1 {
-		t.Errorf("allow = []: Reload returned %v and applied %v, want one handler", err, node.last.On)
-	}
 }
 
 // A reloadRecorder is a fake node that records each configuration, or rejects it with reloadErr.

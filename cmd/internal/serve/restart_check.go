@@ -109,7 +109,7 @@ func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRe
 	}
 	member := local.StartingMembership(ctx, o.dir)
 	_, cannotStart := member.CheckConfig(loaded.Config)
-	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config)); err != nil {
+	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config), local.CheckLists(loaded, a.AtDir(o.dir))); err != nil {
 		return err
 	}
 

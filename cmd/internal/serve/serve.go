@@ -138,7 +138,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
 	}
-	logWarnings(log, loaded.Config)
+	logWarnings(log, loaded)
 	return runNodes(ctx, p, o, loaded, log, hangups)
 }
 
@@ -177,8 +177,11 @@ func runNodes(ctx context.Context, p *process, o serveOptions, loaded config.Loa
 	}
 }
 
-func logWarnings(log cli.NodeLog, cfg config.Config) {
-	for _, warning := range cfg.Warnings() {
+func logWarnings(log cli.NodeLog, loaded config.Loaded) {
+	for _, m := range local.MissingLists(loaded, "") {
+		log.Error("a rule serves no one", "detail", m.String())
+	}
+	for _, warning := range loaded.Config.Warnings() {
 		log.Warn("check the configuration", "detail", warning)
 	}
 }

@@ -21,8 +21,9 @@ func configCheckCommand(a *cli.App) *cobra.Command {
 		Use:   "check [FILE]",
 		Short: "Validate a configuration file",
 		Long: `Validates a configuration file and reports each error with its line and column. FILE defaults to
-g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read, or if
-the node could not start with it. To check another file for a particular node, pass --dir.
+g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read, if the
+node could not start with it, or if a rule lacks its allow list. To check another file for a
+particular node, pass --dir.
 
 Before an upgrade, run this command with the new binary. It also fails if the new release would
 refuse members that the running node accepts.
@@ -89,6 +90,9 @@ func checkConfig(ctx context.Context, a *cli.App, file string, load func() (conf
 	memberWarning, err := member.CheckConfig(loaded.Config)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
+	}
+	if err := local.CheckLists(loaded, a.AtDir(dir)); err != nil {
+		return err
 	}
 
 	if _, err := os.Lstat(file); err == nil {

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewReloadCommand returns the reload command.
@@ -40,6 +42,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 			changes, err = node.Reload(c.Context())
 			node.ReportReload(c.Context(), a, changes, func(api.AccessChange) bool { return true })
 			api.UndoneBy(changes, config.Config{}).Warn(a)
+			warnOfMissingLists(c.Context(), a, node)
 			if len(api.KeysWith(changes, api.ChangeRestart)) > 0 {
 				restartHint = node.RestartHint(c.Context(), a.AtDir(node.Dir))
 			}
@@ -60,6 +63,18 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		return changeListing().Write(a.Out, f.Value, changes)
 	}
 	return c
+}
+
+// warnOfMissingLists repeats the node's finding about rules without an allow list. A reload accepts such rules, so that
+// they can be repaired one at a time.
+func warnOfMissingLists(ctx context.Context, a *cli.App, node *api.Client) {
+	p, _ := node.Picture(ctx) // the result of the reload matters more
+	for _, f := range p.Self.Status.Findings {
+		if f.Kind == health.NoAllowList {
+			a.Warn("%s", f.Message)
+			a.Hint("%s", f.Advice)
+		}
+	}
 }
 
 // warnRestart warns that changes to the given settings are not in effect until the user follows hint.

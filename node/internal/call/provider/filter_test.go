@@ -30,7 +30,7 @@ func withoutRoles(id pki.ID) allow.Member { return allow.Member{ID: id} }
 func disqualified(by Reasons) (f Filter, p gossip.Place, m allow.Member, ok bool) {
 	id := pki.ID{1}
 	rule := config.Passage{Service: HealthService + "?env=prod", Allow: config.Allow(id.String(), "role:db")}
-	f = ForRule(rule, []config.Passage{rule, {Service: "db"}})
+	f = ForRule(rule, []config.Passage{rule, {Service: "db", Allow: config.Allow("*")}})
 	p = gossip.Place{ID: id, Tags: map[string]string{"env": "prod"}}
 	p.Offers = []view.Offer{{Name: HealthService}, {Name: "db", Flags: view.OfferUnhealthy}}
 
@@ -95,7 +95,7 @@ func TestWhichMembersAFilterAccepts(t *testing.T) {
 		offering(4, "down", view.OfferTCP|view.OfferUnhealthy), {ID: pki.ID{5}, Name: "bare"},
 	}
 	rule := func(service, protocol string) Filter {
-		return ForRule(config.Passage{Service: service, Protocol: protocol}, nil)
+		return ForRule(config.Passage{Service: service, Protocol: protocol, Allow: config.Allow("*")}, nil)
 	}
 	for _, c := range []struct {
 		name   string
@@ -103,17 +103,17 @@ func TestWhichMembersAFilterAccepts(t *testing.T) {
 		want   string
 	}{
 		{"zero value", Filter{}, ""},
-		{"invalid tags", ForService("db?a=1&a=2", config.AllowList{}), ""},
-		{"no name", ForService("", config.AllowList{}), ""},
+		{"invalid tags", ForService("db?a=1&a=2", config.Allow("*")), ""},
+		{"no name", ForService("", config.Allow("*")), ""},
 		{"empty list", ForService("db", config.Allow()), ""},
-		{"program", ForService("db", config.AllowList{}), "grpc tcp app"},
+		{"program", ForService("db", config.Allow("*")), "grpc tcp app"},
 		{"default protocol", rule("db", ""), "grpc"},
 		{"TCP", rule("db", config.ProtocolTCP), "tcp"},
 		{"application", rule("db", config.ProtocolGRPCApp), "app"},
 		{"proxy", rule("db", config.ProtocolHTTPProxy), "tcp"},
 		{"proxy for every service", rule("*", config.ProtocolHTTPProxy), "tcp"},
 		{"proxy with tags", rule("*?env=prod", config.ProtocolHTTPProxy), ""},
-		{"peer", ForPeer(pki.ID{5}, config.AllowList{}), "bare"},
+		{"peer", ForPeer(pki.ID{5}, config.Allow("*")), "bare"},
 		{"peer without the role", ForPeer(pki.ID{5}, config.Allow("role:db")), ""},
 	} {
 		usable := Choice{Filter: c.filter, From: members, Identify: withoutRoles}.Usable()
@@ -130,7 +130,7 @@ func TestOnlyPossibleProvidersPreventCompression(t *testing.T) {
 	}
 	for env, want := range map[string]bool{"prod": false, "staging": true} {
 		members := fixed{in("prod", view.OfferGzip), in(env, view.OfferUnhealthy)}
-		c := Choice{Filter: ForService("db?env=prod", config.AllowList{}), From: members, Identify: withoutRoles}
+		c := Choice{Filter: ForService("db?env=prod", config.Allow("*")), From: members, Identify: withoutRoles}
 		if got := c.AllHave(view.OfferGzip); got != want {
 			t.Errorf("with an unhealthy member in %s that lacks gzip: got %t, want %t", env, got, want)
 		}
@@ -140,7 +140,8 @@ func TestOnlyPossibleProvidersPreventCompression(t *testing.T) {
 // Reflection goes only to a member that has every service of the port, because no other can describe them all.
 func TestReflectionNeedsEveryServiceOfThePort(t *testing.T) {
 	const reflection = "grpc.reflection.v1.ServerReflection"
-	rules := []config.Passage{{Service: reflection}, {Service: "cart"}, {Service: "bank"}}
+	everyone := config.Allow("*")
+	rules := []config.Passage{{Service: reflection, Allow: everyone}, {Service: "cart", Allow: everyone}, {Service: "bank", Allow: everyone}}
 	offering := func(name string, services ...string) gossip.Place {
 		return gossip.Place{Name: name, Offers: lists.Map(services, func(s string) view.Offer { return view.Offer{Name: s} })}
 	}

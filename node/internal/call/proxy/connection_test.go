@@ -87,7 +87,7 @@ func openWhole(t *testing.T) *wholeConnection {
 	backend, providerListener := listen(t), listen(t)
 	calls := inflight.NewTracker(inflight.Config{})
 	log := slog.New(slog.DiscardHandler)
-	w := &wholeConnection{route: config.Passage{Service: "a.B", Address: backend.Addr().String(), Balance: config.BalanceConnection, NoHealthCheck: true}}
+	w := &wholeConnection{route: config.Passage{Service: "a.B", Address: backend.Addr().String(), Balance: config.BalanceConnection, NoHealthCheck: true, Allow: config.Allow("*")}}
 	w.routes = NewRoutes(RoutesConfig{Calls: calls, Log: log, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}})
@@ -102,7 +102,7 @@ func openWhole(t *testing.T) *wholeConnection {
 
 	network := onePeer{&roundRobin{peers: []fakePeer{dialPeer(t, second, providerListener.Addr().String())}, flags: view.OfferConnections}}
 	w.forwards = NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), Log: log})
-	change, err := w.forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection}})
+	change, err := w.forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection, Allow: config.Allow("*")}})
 	testutil.NoError(t, err)
 	change.Commit(0)
 	t.Cleanup(w.forwards.Close)

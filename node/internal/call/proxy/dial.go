@@ -69,7 +69,7 @@ func (t *Tunnel) Close() error {
 // A Target is what [Forwards.Dial] connects to.
 type Target struct {
 	Service string
-	Allow   config.AllowList // the providers; by default, those of the service's forwards
+	Allow   config.AllowList // the providers; by default, those of the service's forwards, if it has any
 
 	// If Via is set, it leads to Peer, which is then the only provider.
 	Peer pki.ID
@@ -109,6 +109,11 @@ type dialed struct {
 // the provider or, after an error, the cause if it is known. The tunnel is reset when ctx ends, and the
 // caller must close it. A deadline that is not zero says when the caller will cancel ctx if the tunnel is not open.
 func (f *Forwards) Dial(ctx context.Context, to Target, deadline time.Time) (*Tunnel, health.Check, error) {
+	name := config.Passage{Service: to.Service}.Name()
+	if !to.Allow.IsSet() && !f.listOf(name).IsSet() {
+		return nil, health.Check{}, status.Errorf(codes.InvalidArgument, "%s: no allow list was given, and no forward has one", name)
+	}
+
 	d, release := f.acquire(to)
 	if d == nil {
 		return nil, health.Check{}, errStopping
@@ -237,8 +242,9 @@ func (s *dialer) expire(key dialKey) {
 // restrictDialed applies the lists of the forwards to the tunnels that were opened without a list.
 func (f *Forwards) restrictDialed() {
 	for _, d := range f.dialer.list(false) {
-		if !d.named {
-			d.rule.SetAllow(d.upstreams.Current().Filter().Allow, allow.Of(f.listOf(d.service)))
+		// Removing the last forward takes no provider off a list, so its tunnels continue.
+		if list := f.listOf(d.service); !d.named && list.IsSet() {
+			d.rule.SetAllow(d.upstreams.Current().Filter().Allow, allow.Of(list))
 		}
 	}
 }

@@ -49,7 +49,7 @@ func TestCheckClassifiesTheAnswer(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var calls atomic.Int32
-			rule := config.Passage{Service: "a.B"}
+			rule := config.Passage{Service: "a.B", Allow: config.Allow("*")}
 			if c.flags == view.OfferTCP {
 				rule.Protocol = config.ProtocolTCP
 			}
@@ -75,7 +75,7 @@ func (w *withdrawing) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 func TestCheckOfProviderThatWithdraws(t *testing.T) {
 	network := &withdrawing{roundRobin{peers: []fakePeer{{id: first}}}}
 	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
-	if got := f.Check(t.Context(), config.Passage{Service: "a.B"}); got[0].Cause != health.CauseBackend {
+	if got := f.Check(t.Context(), config.Passage{Service: "a.B", Allow: config.Allow("*")}); got[0].Cause != health.CauseBackend {
 		t.Errorf("got %+v, want CauseBackend", got)
 	}
 }

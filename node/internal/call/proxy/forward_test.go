@@ -203,7 +203,7 @@ func serveForwardWith(t *testing.T, rule config.Passage, network Network, listen
 // forwardTo serves a forward to peers, and dials it.
 func forwardTo(t *testing.T, peers ...fakePeer) *grpc.ClientConn {
 	t.Helper()
-	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0"}, &roundRobin{peers: peers})).conn
+	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}, &roundRobin{peers: peers})).conn
 }
 
 // say streams words to /a.B/Say, and returns the response and the peer IDs in its header and trailer.

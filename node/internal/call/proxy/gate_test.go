@@ -63,7 +63,7 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 		// reloadAndConnect applies sources, connects from 127.0.0.1 and reads one byte. That byte comes from the
 		// backend on a TCP port, and from the HTTP/2 settings on a gRPC port.
 		reloadAndConnect := func(sources string) (net.Conn, error) {
-			change, err := f.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources}})
+			change, err := f.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources, Allow: config.Allow("*")}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -76,6 +76,7 @@ func serveSmallForward(t *testing.T, rule config.Passage, network Network) (stri
 	calls := newSmallTracker()
 	f := NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler)})
 	rule.Address = "127.0.0.1:0"
+	rule.Allow = config.Allow("*")
 	change, err := f.Prepare([]config.Passage{rule})
 	testutil.NoError(t, err)
 	change.Commit(0)
@@ -190,7 +191,7 @@ func TestRouteClaimsMemoryForLargeMetadata(t *testing.T) {
 		Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
 	})
 	backend := strings.TrimPrefix(grpcPeer(t, first, new(atomic.Int32), padHeaders).conn.Target(), "passthrough:///")
-	routes.Apply([]config.Passage{{Service: "a.B", Address: backend, NoHealthCheck: true}}, 0)
+	routes.Apply([]config.Passage{{Service: "a.B", Address: backend, NoHealthCheck: true, Allow: config.Allow("*")}}, 0)
 	t.Cleanup(routes.Close)
 
 	l, member := listen(t), calls.Open(inflight.Member, func() {})

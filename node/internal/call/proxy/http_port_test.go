@@ -31,7 +31,7 @@ func newHTTPProxy(t *testing.T, sources string) *tunnel {
 	u := &tunnel{T: t, backend: listen(t)}
 	var peer fakePeer
 	peer, u.server, u.calls = tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
-	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Sources: sources},
+	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Sources: sources, Allow: config.Allow("*")},
 		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP})
 	return u
 }
@@ -143,7 +143,7 @@ func TestHTTPProxyResetsAResponseWhenItsNodeExits(t *testing.T) {
 	u := &tunnel{T: t, backend: listen(t)}
 	peer, _, _ := tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
 	port := tappedListener{Listener: listen(t), accepted: make(chan net.Conn, 1)}
-	u.address = serveForwardWith(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy},
+	u.address = serveForwardWith(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
 		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP}, func(string, string) (net.Listener, error) { return port, nil })
 	download := func() (client, node, server net.Conn) {
 		client = u.send("GET http://db.g2g/ HTTP/1.0\r\n\r\n")

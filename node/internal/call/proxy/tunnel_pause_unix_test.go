@@ -53,8 +53,8 @@ func newRestartable(t *testing.T) *restartable {
 	founder, caller := testutil.Identity("founder"), testutil.Identity("caller")
 	r.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
 	r.caller = pki.Member{ID: caller.ID(), Chain: testutil.Must(pki.AdmitRoot(founder, r.genesis, caller.Key(), time.Now()))}
-	r.route = config.Passage{Service: "db", Address: r.backend.Addr().String(), Protocol: config.ProtocolTCP, NoHealthCheck: true}
-	r.forward = config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP}
+	r.route = config.Passage{Service: "db", Address: r.backend.Addr().String(), Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: config.Allow("*")}
+	r.forward = config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
 
 	l := listen(t)
 	r.server = grpc.NewServer(grpc.ForceServerCodecV2(Codec()), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {

@@ -42,6 +42,9 @@ func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Ser
 		Calls: calls, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
 	})
 	rule.Service, rule.Protocol = "db", config.ProtocolTCP
+	if !rule.Allow.IsSet() {
+		rule.Allow = config.Allow("*")
+	}
 	routes.Apply([]config.Passage{rule}, 0)
 	t.Cleanup(routes.Close)
 	l, conn := listen(t), calls.Open(inflight.Member, func() {})
@@ -60,7 +63,7 @@ func newTunnel(t *testing.T, rule config.Passage, triedFirst ...fakePeer) *tunne
 	rule.Address = u.backend.Addr().String()
 	var peer fakePeer
 	peer, u.server, u.calls = tcpRoute(t, second, rule)
-	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP},
+	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")},
 		&roundRobin{peers: append(triedFirst, peer), flags: view.OfferTCP})
 	return u
 }

@@ -64,7 +64,7 @@ func (u *Upstream) denialOr(err error, rule *inflight.Rule, call *inflight.Call)
 // Offer tries the providers that are available now, until one takes the call or none is left. It reports whether the
 // call may be offered again later.
 func (u *Upstream) Offer(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) (again bool, err error) {
-	if allowsNobody := u.Allow == config.Allow(); allowsNobody {
+	if allowsNobody := u.Allow == config.Allow() || !u.Allow.IsSet(); allowsNobody {
 		_, checks := u.survey(nil)
 		u.remember(checks)
 		return false, rule.Deny(pki.ID{})

@@ -33,9 +33,9 @@ func randomUpstream(t *testing.T, random *rand.Rand) *Upstream {
 
 	db := config.Passage{
 		Service: oneOf(random, "db", "db?env=prod"), Address: "127.0.0.1:0", Local: oneOf(random, false, true),
-		Allow: oneOf(random, config.AllowList{}, config.Allow(pki.ID{2}.String(), pki.ID{3}.String(), "role:db")),
+		Allow: oneOf(random, config.Allow("*"), config.Allow(pki.ID{2}.String(), pki.ID{3}.String(), "role:db")),
 	}
-	return n.upstream(t, oneOf(random, db, config.Passage{Service: provider.HealthService, Address: db.Address}), db)
+	return n.upstream(t, oneOf(random, db, config.Passage{Service: provider.HealthService, Address: db.Address, Allow: config.Allow("*")}), db)
 }
 
 // The error of a call blames what g2g why puts first, and neither blames a member that the forward is not meant for.
@@ -78,7 +78,7 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 
 // A new reason needs its own words.
 func TestEveryReasonIsExplained(t *testing.T) {
-	u := new(fakeNode).upstream(t, config.Passage{Service: "db"})
+	u := new(fakeNode).upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
 	general := u.explain(gossip.Place{}, pki.Chain{}, 0).Message
 	for r := provider.NoOffer; r <= provider.Unhealthy; r <<= 1 {
 		if got := u.explain(gossip.Place{}, pki.Chain{}, r).Message; got == general && !r.Has(provider.NotMeant) {

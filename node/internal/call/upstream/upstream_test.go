@@ -111,7 +111,7 @@ func findNoConnection(grpc.ClientConnInterface, *Attempt) (bool, error) { return
 // A call is offered to each provider once. Its failure is remembered until another call gets an answer.
 func TestFailureLastsUntilAnAnswer(t *testing.T) {
 	n := &fakeNode{order: []gossip.Place{member(1, "", 0), member(2, "", 0)}}
-	u := n.upstream(t, config.Passage{Service: "db"})
+	u := n.upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
 
 	tries := 0
 	err := dispatch(t, u, func(_ grpc.ClientConnInterface, a *Attempt) (bool, error) {
@@ -175,7 +175,7 @@ func TestWhenACallIsDenied(t *testing.T) {
 // A call that finds no connection disproves an earlier test that passed over the open one.
 func TestFailedCallEndsOpenWorks(t *testing.T) {
 	n := &fakeNode{order: []gossip.Place{member(1, "", 0)}}
-	u := n.upstream(t, config.Passage{Service: "db"})
+	u := n.upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
 	u.failure.Store(&[]health.Check{{Cause: health.CauseUnreachable, Provider: pki.ID{1}.String(), OpenWorks: true}})
 	dispatch(t, u, findNoConnection)
 	if got := (*u.Failure())[0]; got.OpenWorks || got.Cause != health.CauseUnreachable {

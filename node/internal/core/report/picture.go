@@ -40,6 +40,7 @@ type Picture struct {
 	DataError       string                    // why the samples cannot be read; empty if they can
 	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
 	AwaitsRoles     bool                      // whether an allow list names a role, and the grants are not synchronized yet
+	Unlisted        []Unlisted                // the rules that lack an allow list
 	Leaving         bool                      // whether the node is shutting down
 	Routes          []Rule                    // sorted by service
 	Forwards        []Rule                    // in the order of the configuration

@@ -82,3 +82,10 @@ type WaitingSessions struct {
 	Since    time.Time // when the last byte arrived
 	Until    time.Time // when they fail
 }
+
+// An Unlisted is a route, forward or handler that lacks an allow list.
+type Unlisted struct {
+	Setting string // the key of the rule's tables in g2g.toml
+	Rule    string // names the rule, as in "the route for pkg.Search"
+	Command string // gives the rule a list
+}

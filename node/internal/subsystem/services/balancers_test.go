@@ -19,7 +19,7 @@ func TestBalancerCanCloseWhileItReports(t *testing.T) {
 	var untrack func()
 	report := func() balance.Report { untrack(); return balance.Report{} }
 	untrack = network{s}.AddBalancer(balancer.Target{Service: "db"}, report)
-	toPeer := upstream.ProgramResolver(network{s}, patience.Impatient, pki.ID{1}, config.AllowList{})
+	toPeer := upstream.ProgramResolver(network{s}, patience.Impatient, pki.ID{1}, config.Allow("*"))
 	defer toPeer(balancer.Target{Service: "peer"}).Track(report)()
 	var got []string
 	for range 2 {

@@ -45,7 +45,8 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		forwards = proxies
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
-		forwards = []report.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service)}}}
+		temporary := config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service), Allow: config.Allow(config.AnyMember)}
+		forwards = []report.Rule{{Passage: temporary}}
 	}
 
 	var tests sync.WaitGroup
@@ -104,7 +105,7 @@ func (s *Services) allowsAProvider(f report.Rule) bool {
 // offeredProtocol returns the protocol with which a peer that matches a selector offers its service, or "" if none does with
 // another than gRPC.
 func (s *Services) offeredProtocol(ctx context.Context, selector string) string {
-	filter := provider.ForService(selector, config.AllowList{})
+	filter := provider.ForService(selector, config.Allow(config.AnyMember))
 	for _, peer := range s.peers(ctx) {
 		p := provider.PlaceOf(peer.Contact)
 		if protocol := provider.Protocol(filter.Offer(p)); filter.Selects(p) && protocol != config.ProtocolGRPC {

@@ -240,7 +240,7 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 	expectedBack := func(r provider.LastResort) bool {
 		return patience.Patient.Tries(r.Doubt) || patience.Patient.Awaits(r.Doubt)
 	}
-	if s.Patient && slices.ContainsFunc(s.choose(provider.ForService(service, config.AllowList{})).LastResorts(), expectedBack) {
+	if s.Patient && slices.ContainsFunc(s.choose(provider.ForService(service, config.Allow(config.AnyMember))).LastResorts(), expectedBack) {
 		return
 	}
 

@@ -10,6 +10,7 @@ import (
 // Describe adds the routes, the forwards and their statistics to a snapshot.
 func (s *Services) Describe(p *report.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
+	p.Unlisted = Unlisted(s.Settings())
 	for _, r := range s.Routes.Status() {
 		p.Routes = append(p.Routes, report.Rule{
 			Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,

@@ -76,7 +76,7 @@ type Source interface {
 
 // Of returns the list that s describes. An invalid entry matches no one.
 func Of(s Source) List {
-	l := List{everyone: !s.IsSet(), ids: map[pki.ID]int64{}}
+	l := List{ids: map[pki.ID]int64{}}
 	for _, entry := range s.Entries() {
 		if m, err := ParseEntry(entry); err == nil {
 			l.ids[m.ID] = max(l.ids[m.ID], m.EvictedAt)
