@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/preflight"
 )
 
 // Start opens the data directory dir and runs a node in the background. It returns once the node is
@@ -18,7 +21,8 @@ import (
 //   - Otherwise, if opt.Found is set, the node creates a network with that name.
 //   - Otherwise, Start fails with [ErrNoNetwork], unless opt.Unjoined is set.
 //
-// Start does not apply g2g.toml (see [config.Load]), and succeeds on an evicted node (see [Node.Membership]).
+// Start does not apply g2g.toml (see [config.Load]). It returns [ErrInvalid] if that would replace a restriction in the
+// file, such as a listen address, with its default. It succeeds on an evicted node (see [Node.Membership]).
 // The context applies only to startup. Call [Node.Close] to stop the node, and use [Node.Done] to
 // detect that it has stopped on its own.
 func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, error) {
@@ -27,6 +31,15 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	}
 	if opt.Log == nil {
 		opt.alerts = slog.Default()
+	}
+
+	var ignored []string
+	if opt.Reloader == nil { // a program that has one reads the file itself
+		ignored = ignoredSettings(dir, cfg)
+	}
+	if restrictions := lists.Filter(ignored, preflight.IsRestriction); len(restrictions) > 0 {
+		return nil, fmt.Errorf("start node: %w: %s restricts %s, but the Config has the default; read the file with config.Load, or remove the settings",
+			ErrInvalid, config.FileName, strings.Join(restrictions, ", "))
 	}
 
 	if opt.Found != "" {
@@ -39,7 +52,9 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	if err != nil {
 		return nil, err
 	}
-	n.warnIgnoredFile(cfg)
+	if len(ignored) > 0 {
+		n.opt.alerts.Warn("ignoring settings in g2g.toml; read the file with config.Load, or remove them", "settings", ignored)
+	}
 
 	if err := n.setUp(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
@@ -55,23 +70,23 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	return n, nil
 }
 
-// warnIgnoredFile logs the settings in g2g.toml that the program has neither loaded nor overridden. It skips the setting
-// "name", because its default changes with the host. It logs nothing if the file cannot be read, or if the program has a
-// Reloader.
-func (n *Node) warnIgnoredFile(cfg Config) {
-	file, err := config.Load(n.dir.Path(), func(string) string { return "" }, nil)
+// ignoredSettings returns the settings in g2g.toml that the program has neither loaded nor overridden. It skips the
+// setting "name", because its default changes with the host. It returns nothing if the file cannot be read.
+func ignoredSettings(dir string, cfg Config) (ignored []string) {
+	file, err := config.Load(dir, func(string) string { return "" }, nil)
+	if err != nil {
+		return nil
+	}
+
 	used := config.Loaded{Config: cfg}.Entries()
 	defaults := config.Loaded{Config: config.Default()}.Entries()
-	var ignored []string
 	for i, e := range file.Entries() {
 		// A setting is ignored if the file's value is not in use, and the program has left it at the default.
-		if err == nil && e.Key != "name" && e.Value != used[i].Value && used[i].Value == defaults[i].Value {
+		if e.Key != "name" && e.Value != used[i].Value && used[i].Value == defaults[i].Value {
 			ignored = append(ignored, e.Key)
 		}
 	}
-	if len(ignored) > 0 && n.opt.Reloader == nil {
-		n.opt.alerts.Warn("ignoring settings in g2g.toml; read the file with config.Load, or remove them", "settings", ignored)
-	}
+	return ignored
 }
 
 // setUp calls Options.Setup, if it is set, and turns a panic into an error.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -70,7 +72,24 @@ func TestNoMethodBlocksInSetup(t *testing.T) {
 	})
 }
 
-// A node warns about Options.Items and Monitor.Listen exactly when they have no effect.
+// Start fails instead of ignoring the program's items, or a restriction in g2g.toml.
+func TestStartIgnoresNoRestriction(t *testing.T) {
+	dir, cfg, opt := t.TempDir(), node.DefaultConfig(), node.Options{Unjoined: true, NoAdmin: true}
+	withItems := opt
+	withItems.Items = struct{ node.Items }{}
+	if _, err := node.Start(t.Context(), dir, cfg, withItems); !errors.Is(err, node.ErrInvalid) {
+		t.Errorf("items with the default source: got %v, want ErrInvalid", err)
+	}
+
+	testutil.NoError(t, os.WriteFile(filepath.Join(dir, config.FileName), []byte("data.rate = '0'\n"), 0o600))
+	if _, err := node.Start(t.Context(), dir, cfg, opt); !errors.Is(err, node.ErrInvalid) || !strings.Contains(err.Error(), "data.rate") {
+		t.Errorf("an ignored data.rate: got %v, want ErrInvalid that names it", err)
+	}
+	loaded := testutil.Must(config.Load(dir, func(string) string { return "" }, nil))
+	testutil.NoError(t, testutil.Must(node.Start(t.Context(), dir, loaded.Config, opt)).Close())
+}
+
+// A node warns about Monitor.Listen exactly when it has no effect.
 func TestIgnoredSettingsAreLogged(t *testing.T) {
 	defer func(was bool) { linked.Monitor = was }(linked.Monitor)
 	for _, c := range []struct {
@@ -79,7 +98,6 @@ func TestIgnoredSettingsAreLogged(t *testing.T) {
 		monitorLinked        bool
 		want                 string // part of the warning; empty if there must be none
 	}{
-		{name: "items with the default source", source: config.SourceData, items: struct{ node.Items }{}, want: "ignoring Options.Items"},
 		{name: "items with the application source", source: config.SourceApplication, items: struct{ node.Items }{}},
 		{name: "monitor address", source: config.SourceData, listen: "127.0.0.1:0", want: "node/monitor"},
 		{name: "monitor address with package monitor", source: config.SourceData, listen: "127.0.0.1:0", monitorLinked: true},
