@@ -40,9 +40,6 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 
 	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen, Handover: opt.inherited.Sockets})
 	n.tags = tags.New(tags.Config{Dir: n.dir, Loop: n.loop, Life: n.life, Log: n.log, Settings: settings, Advertise: n.advertise})
-	if !opt.JoinOnly { // g2g join lacks the flags of g2g serve, so stored tags would yield to the wrong configuration
-		n.tags.Load()
-	}
 	n.certs = certs.New(certs.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Random: opt.Random,
 	})
