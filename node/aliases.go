@@ -129,7 +129,6 @@ type Service = gossip.Service
 //	Links    bool              // include each node's connections in its answer
 //	Tags     map[string]string // tags that a node must have in order to answer
 //
-//	RequireAll     bool // fail with ErrIncomplete unless every member is reached and no handler fails
 //	RequireAnswers bool // fail with ErrIncomplete unless every member that matches Tags answers
 //
 // For example, to run the "stock" handler on the nodes in one zone:
@@ -186,11 +185,12 @@ type Answer = fanout.Answer
 //	Reached  []fanout.Member // members that processed the query, with or without a handler
 //	Missed   []fanout.Member // members that did not, each with its ID, Name and Reason
 //
-//	Unanswered []fanout.Member // with RequireAnswers, the matching members without a successful answer
+//	Truncated  bool            // part of the result was too late or too large, so Missed may lack members
+//	Unanswered []fanout.Member // members whose missing or failed answers caused ErrIncomplete
 //	Exhaustive bool            // with RequireAnswers, whether the node could tell which members match
 //
-// The peer counts cover only this node's direct requests. Use Coverage to check whether every member
-// was reached. Combine the answers with [fanout.Merge], or read each [Answer] in turn:
+// The peer counts cover only this node's direct requests. Combine the answers with [fanout.Merge], or
+// read each [Answer] in turn:
 //
 //	for _, a := range result.Answers {
 //		if a.Error == "" {

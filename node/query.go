@@ -11,8 +11,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// ErrIncomplete is returned by [Node.Query] if the result does not meet the query's RequireAll or
-// RequireAnswers.
+// ErrIncomplete is returned by [Node.Query], with the result, if an answer is missing or is an error.
 var ErrIncomplete = fanout.ErrIncomplete
 
 // HandleQuery registers h as the handler for queries with the given name, from the members that the
@@ -56,13 +55,19 @@ func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 // for q.Name have no answer unless q.Links is set. On a node that has just started, Query uses up
 // to three quarters of the budget to wait for a first peer.
 //
-// The result's Coverage says whether every member was reached, and Missed names the others. A
-// partial result is not an error by default. Query returns these errors:
+// It returns [ErrIncomplete], together with the result, if a handler fails or refuses the query, if a
+// member that matches q.Tags is missed or dead, or if this node is isolated. The result's Unanswered names
+// those members. To accept such gaps, ignore that error. A sample never returns it.
+//
+// No answer is due from a member that has no handler or has left, or from one that joined with a standing
+// token and has died. Any other dead server counts until "g2g forget" removes it, as far as this node's
+// own records know of it. q.RequireAnswers is stricter, and asks the other members too.
+//
+// The other errors are:
 //
 //   - [ErrInvalid] if q is invalid;
 //   - [ErrRefused] if this node is no longer a member;
-//   - [ErrBusy], with the partial result, if overload kept the query from finishing in time;
-//   - [ErrIncomplete], with the result, if q.RequireAll or q.RequireAnswers is set and not met.
+//   - [ErrBusy], with the partial result, if overload kept the query from finishing in time.
 func (n *Node) Query(ctx context.Context, q Query) (r Answers, err error) {
 	return n.queries.Query(ctx, q)
 }

@@ -81,9 +81,9 @@ var diagnosisCases = map[string]diagnosisCase{
 		await(t, nodes[:2], "alive==1")
 		// Of the three killed nodes, one is forgotten, which leaves two of three peers missing.
 		nodes[0].run("forget", nodes[4].name)
-		out, err := nodes[1].command("g2g", "query", "--require-all", "--dir", nodes[1].dir).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "may be partitioned: 2 of 3 peers") {
-			t.Errorf("query --require-all: %v\n%s", err, out)
+		out, err := nodes[1].command("g2g", "query", "--dir", nodes[1].dir).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "2 of 4 matching members answered") {
+			t.Errorf("query: got %v, want a failure that counts the two missing members:\n%s", err, out)
 		}
 		return nodes[1]
 	}},

@@ -121,7 +121,7 @@ func checkQueryReachesAll(t *testing.T, from *site, sites ...*site) {
 	var answers []struct {
 		Name string `json:"name"`
 	}
-	from.decode(&answers, "query", "--require-all", "--require-answers", "--timeout", "30s")
+	from.decode(&answers, "query", "--require-answers", "--timeout", "30s")
 	var got, want []string
 	for _, a := range answers {
 		got = append(got, a.Name)

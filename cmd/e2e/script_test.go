@@ -171,8 +171,8 @@ var commandBlock = regexp.MustCompile("(?s)```sh\n(.*?)```\n")
 // scriptBlock implements "block PAGE TEXT". It runs the first block of commands on the page that contains TEXT, after sourcing
 // prelude.sh. It removes the block from the script's copy of the page, so the copy finally shows what was not run.
 func scriptBlock(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 2 {
-		ts.Fatalf("usage: block PAGE TEXT")
+	if len(args) != 2 {
+		ts.Fatalf("usage: [!] block PAGE TEXT")
 	}
 	copied := ts.MkAbs(filepath.Base(args[0]))
 	page, err := os.ReadFile(copied)
@@ -186,7 +186,12 @@ func scriptBlock(ts *testscript.TestScript, neg bool, args []string) {
 			continue
 		}
 		ts.Check(os.WriteFile(copied, slices.Delete(page, at[0], at[1]), 0o600))
-		ts.Check(ts.Exec("sh", "-ec", ". $WORK/prelude.sh\n"+commands))
+		err := ts.Exec("sh", "-ec", ". $WORK/prelude.sh\n"+commands)
+		if !neg {
+			ts.Check(err)
+		} else if err == nil {
+			ts.Fatalf("the commands with %q succeeded unexpectedly", args[1])
+		}
 		return
 	}
 	ts.Fatalf("%s has no commands with %q that were not run yet", args[0], args[1])

@@ -51,7 +51,7 @@ func TestQueryThatIsCutOff(t *testing.T) {
 		dir := serveStream(t, end, earlyAnswer())
 		for _, flags := range []string{
 			"", "-o text", "-o name", "-o json", "-o jsonl", "--summary", "--summary -o jsonl", "--map", "--map -o json",
-			"--require-all", "--require-answers",
+			"--require-answers",
 		} {
 			got := run(t, "", nil, append([]string{"query", "-q", "--dir", dir}, strings.Fields(flags)...)...)
 			if got.code != cli.ExitUnreachable || (strings.Contains(flags, "json") && !json.Valid([]byte(got.out))) {
@@ -116,10 +116,10 @@ func TestQueryThatRunsOutOfTime(t *testing.T) {
 	result.Coverage, result.MissedCount = api.Partial, 1
 	result.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(2), Name: "web2", Reason: "timeout"}}
 	got := run(t, "", nil, "query", "-q", "-o", "name", "--dir", serveStream(t, codes.OK, earlyAnswer(), result))
-	if got.code != cli.ExitDone || got.out != "web1\n" {
-		t.Errorf("got exit %d and %q, want exit 0 and web1 once", got.code, got.out)
+	if got.code != cli.ExitUnreachable || got.out != "web1\n" {
+		t.Errorf("got exit %d and %q, want exit 3 and web1 once", got.code, got.out)
 	}
-	clitest.WantContains(t, got.err, "the result is incomplete")
+	clitest.WantContains(t, got.err, "missed 1: web2 (timeout)")
 }
 
 func TestRefusedQueryPrintsNoEarlyAnswers(t *testing.T) {

@@ -58,8 +58,9 @@ func TestQueryCommand(t *testing.T) {
 		t.Errorf("stderr %q, want %q", got.err, note)
 	}
 	got = run(t, "", nil, "query", "-q", "-o", "name", "--dir", f.Dir)
-	if got.out != "node-c\nnode-a\nnode-b\n" || got.err != "" || f.LastQuery.GetFanout() != 0 || f.LastQuery.GetTimeoutMs() != 2000 {
-		t.Errorf("-q -o name: got %+v and request %v, want only the names, with the default fanout and timeout", got, f.LastQuery)
+	onlyError := strings.HasPrefix(got.err, "g2g: error: query: 3 answers") && strings.Count(got.err, "\n") == 1
+	if got.out != "node-c\nnode-a\nnode-b\n" || !onlyError || f.LastQuery.GetFanout() != 0 || f.LastQuery.GetTimeoutMs() != 2000 {
+		t.Errorf("-q -o name: got %+v and request %v, want only the names and the error, with the default fanout and timeout", got, f.LastQuery)
 	}
 	var views []api.AnswerView
 	got = run(t, "", nil, "query", "-o", "json", "--dir", f.Dir)
@@ -74,8 +75,8 @@ func TestQueryMap(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: fakeAnswers()})
 	got := run(t, "", nil, "query", "--map", "-o", "json", "--dir", f.Dir)
 	var v api.QueryView
-	if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != 0 || !f.LastQuery.GetLinks() {
-		t.Fatalf("--map -o json: got %+v (%v), want success and a request for links", got, err)
+	if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != cli.ExitUnreachable || !f.LastQuery.GetLinks() {
+		t.Fatalf("--map -o json: got %+v (%v), want an incomplete result and a request for links", got, err)
 	}
 	if got, want := fmt.Sprint(v.Components), "[{1 2 [node-a node-b]} {2 1 [node-c]}]"; got != want {
 		t.Errorf("components %s, want %s", got, want)
@@ -95,7 +96,7 @@ func TestQueryMap(t *testing.T) {
 // g2g query prints nothing if its flags are invalid, or if no member has a handler, like the fake's only member.
 func TestQueryRefusals(t *testing.T) {
 	noHandler := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Unknown: true}}
-	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: noHandler, Coverage: "unknown"}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: noHandler, Coverage: "complete"}})
 	for line, want := range map[string]int{
 		"--fanout 0": cli.ExitUsage, "--fanout 17": cli.ExitUsage, "--timeout 0s": cli.ExitUsage, "--timeout -1s": cli.ExitUsage, "--timeout 31s": cli.ExitUsage,
 		"--require-answers --fanout 2": cli.ExitUsage, "--summary -o text": cli.ExitUsage,
@@ -111,36 +112,40 @@ func TestQueryRefusals(t *testing.T) {
 	}
 }
 
-// A query reports how much of the network it reached. --require-all turns incomplete coverage and failed handlers into
-// failures.
+// A query reports how much of the network it reached. It fails if its coverage is incomplete or a handler has failed.
 func TestQueryCoverage(t *testing.T) {
 	answers := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a"}}
 	failed := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Error: "no disk"}}
 	missed := []*adminpb.QueryMember{{Id: clitest.FakeID(2), Name: "node-b", Reason: "timeout"}}
+	excused := []*adminpb.QueryMember{{Id: clitest.FakeID(3), Name: "pod", Reason: "late", Excused: true}}
 	for _, c := range []struct {
-		reply        *adminpb.QueryResponse
-		message      string
-		code, strict int // without and with --require-all
+		reply   *adminpb.QueryResponse
+		message string
+		code    int
 	}{
-		{&adminpb.QueryResponse{Answers: answers, Coverage: "complete", ReachedCount: 2}, "1 answer; complete: reached 2 members\n", 0, 0},
-		{&adminpb.QueryResponse{Answers: failed, Coverage: "complete", ReachedCount: 2}, "1 answer (1 error); complete", 0, cli.ExitFailed},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "complete", ReachedCount: 2}, "1 answer; complete: reached 2 members\n", 0},
+		{&adminpb.QueryResponse{Answers: failed, Coverage: "complete", ReachedCount: 2}, "1 answer (1 error); complete", cli.ExitFailed},
 		{
 			&adminpb.QueryResponse{Answers: answers, Coverage: "partial", ReachedCount: 1, Missed: missed, MissedCount: 1},
-			"partial: reached 1 member, missed 1: node-b (timeout)\n", 0, cli.ExitUnreachable,
+			"partial: reached 1 member, missed 1: node-b (timeout)\n", cli.ExitUnreachable,
 		},
-		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitNobody, cli.ExitUnreachable},
-		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Busy: true}, "busy with other queries", cli.ExitFailed, cli.ExitFailed},
-		{&adminpb.QueryResponse{Answers: answers, Coverage: "unknown"}, "coverage unknown", 0, cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Missed: excused, MissedCount: 1}, "missed 1: pod (late)\n", 0},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Missed: excused, MissedCount: 1, Truncated: true}, "partial", cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Missed: excused, MissedCount: 2}, "missed 2", cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial"}, "partial: reached", cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Busy: true}, "busy with other queries", cli.ExitFailed},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "unknown"}, "coverage unknown", cli.ExitUnreachable},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
 		if got := run(t, "", nil, "query", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.message) {
 			t.Errorf("%v: exit %d (want %d), stderr %s", c.reply, got.code, c.code, got.err)
 		}
-		got := run(t, "", nil, "query", "--require-all", "--summary", "-o", "json", "--dir", f.Dir)
+		got := run(t, "", nil, "query", "--summary", "-o", "json", "--dir", f.Dir)
 		var v api.QueryView
-		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.strict ||
+		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.code ||
 			v.Coverage != cmp.Or(c.reply.GetCoverage(), "unknown") || len(v.Missed) != len(c.reply.GetMissed()) {
-			t.Errorf("%v with --require-all: exit %d, %v, %s", c.reply, got.code, err, got.out)
+			t.Errorf("%v with --summary: exit %d, %v, %s", c.reply, got.code, err, got.out)
 		}
 	}
 }
@@ -166,8 +171,8 @@ func matchingReply(reasons ...string) *adminpb.QueryResponse {
 	return r
 }
 
-// A query reports why each matching member did not answer. With --require-answers, it succeeds only if all of them are
-// known to have answered.
+// A query reports why each matching member did not answer, and fails unless those lack the handler or are excused. With
+// --require-answers, it succeeds only if all of them are known to have answered.
 func TestQueryRequireAnswers(t *testing.T) {
 	withoutWeb1 := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = r.GetAnswers()[1:]; return r }
 	inexhaustive, bystander := matchingReply(), matchingReply()
@@ -178,6 +183,12 @@ func TestQueryRequireAnswers(t *testing.T) {
 	bystander.Coverage, bystander.MissedCount = "partial", 1
 	bystander.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(9), Name: "db", Reason: "late"}}
 	withoutAnswers := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = nil; return r }
+	excused := func(r *adminpb.QueryResponse) *adminpb.QueryResponse {
+		for _, m := range r.GetMatching().GetUnanswered() {
+			m.Excused = true
+		}
+		return r
+	}
 	for _, c := range []struct {
 		reply        *adminpb.QueryResponse
 		message      string
@@ -186,16 +197,18 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{matchingReply(), "1 of 1 matching member answered\n", 0, 0},
 		{bystander, "answered; partial: reached 0 members, missed 1: db (late)\n", 0, 0},
 		{matchingReply("no handler"), "1 of 2 matching members answered; web2 has no handler\n", 0, cli.ExitFailed},
-		{matchingReply("handler failed"), "2 of 2 matching members answered, 1 with an error; the handler failed on web2\n", 0, cli.ExitFailed},
-		{matchingReply("timeout", "late"), "answered; no answer from web3 (late); web2 timed out\n", 0, cli.ExitUnreachable},
-		{matchingReply("dead", "no handler"), "answered; web2 is dead or stopped; web3 has no handler\n", 0, cli.ExitUnreachable},
-		{matchingReply(slices.Repeat([]string{"dead"}, 20)...), "web8, web9 and 12 more are dead or stopped\n", 0, cli.ExitUnreachable},
-		{withoutWeb1(matchingReply("refused")), "1 of 1 matching member answered, 1 with an error; web2 refused the query\n", 0, cli.ExitFailed},
+		{matchingReply("handler failed"), "2 of 2 matching members answered, 1 with an error; the handler failed on web2\n", cli.ExitFailed, cli.ExitFailed},
+		{matchingReply("timeout", "late"), "answered; no answer from web3 (late); web2 timed out\n", cli.ExitUnreachable, cli.ExitUnreachable},
+		{matchingReply("dead", "no handler"), "answered; web2 is dead or stopped; web3 has no handler\n", cli.ExitUnreachable, cli.ExitUnreachable},
+		{matchingReply(slices.Repeat([]string{"dead"}, 20)...), "web8, web9 and 12 more are dead or stopped\n", cli.ExitUnreachable, cli.ExitUnreachable},
+		{withoutWeb1(matchingReply("refused")), "1 of 1 matching member answered, 1 with an error; web2 refused the query\n", cli.ExitFailed, cli.ExitFailed},
 		{withoutWeb1(matchingReply("no handler", "no handler")), "web2, web3 have no handler\ng2g: hint: check the spelling", cli.ExitNobody, cli.ExitNobody},
 		{withoutWeb1(matchingReply()), "no server-mode member matches the filter\n", cli.ExitNobody, cli.ExitNobody},
-		{withoutAnswers(matchingReply("dead")), "web2 is dead or stopped\n", cli.ExitNobody, cli.ExitUnreachable},
-		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitNobody, cli.ExitUnreachable},
-		{inexhaustiveFailure, "2 of at least 2 matching members answered, 1 with an error, but this node", 0, cli.ExitUnreachable},
+		{withoutAnswers(matchingReply("dead")), "web2 is dead or stopped\n", cli.ExitUnreachable, cli.ExitUnreachable},
+		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitUnreachable, cli.ExitUnreachable},
+		{excused(matchingReply("dead", "late")), "1 of 3 matching members answered", 0, cli.ExitUnreachable},
+		{excused(withoutAnswers(matchingReply("dead"))), "web2 is dead or stopped\n", cli.ExitNobody, cli.ExitUnreachable},
+		{inexhaustiveFailure, "2 of at least 2 matching members answered, 1 with an error, but this node", cli.ExitFailed, cli.ExitUnreachable},
 		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
@@ -226,7 +239,7 @@ func TestQueryTextAndStandardInput(t *testing.T) {
 	reply := fakeAnswers()
 	reply.Answers[0].Body, reply.Answers[1].Error = []byte("red \x1b[31m\n\nlast\r\r\n"), "failed\nno apples"
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: reply})
-	got := run(t, "a\x00\xff\n", nil, "query", "-q", "-o", "text", "--question", "-", "--dir", f.Dir)
+	got := run(t, "a\x00\xff\n", nil, "query", "-q", "-o", "text", "--fanout", "2", "--question", "-", "--dir", f.Dir)
 	if got.out != "node-b: base64 /w==\nnode-c: red \\x1b[31m\nnode-c: \nnode-c: last\\r\n" ||
 		got.err != "node-a: error: failed\nnode-a: no apples\n" || string(f.LastQuery.GetQuestion()) != "a\x00\xff\n" {
 		t.Errorf("-o text --question -: got %+v and request %v, want escaped lines and stdin as the payload", got, f.LastQuery)

@@ -78,7 +78,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	out := &adminpb.QueryResponse{
 		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
-		Instead: count(r.Instead), Coverage: r.Coverage.String(),
+		Instead: count(r.Instead), Coverage: r.Coverage.String(), Truncated: r.Truncated,
 	}
 
 	const header, frame = 128, 8 // bytes allowed for the fixed fields, and for the tag and length of an answer
@@ -94,6 +94,7 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 			remaining -= size
 		} else {
 			out.LeftOut++
+			out.Truncated = true
 			out.Coverage = fanout.Partial.String()
 			dropped[a.ID] = true
 			if a.Error == "" && !a.Unknown {
@@ -126,7 +127,7 @@ func membersOf(members []fanout.Member, remaining *int) (out []*adminpb.QueryMem
 	const frame = 4 // bytes allowed for the protobuf tag and length of a member
 	byName := func(a, b fanout.Member) int { return strings.Compare(a.Name, b.Name) }
 	for _, m := range slices.SortedStableFunc(slices.Values(members), byName) {
-		member := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
+		member := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String(), Excused: m.Excused}
 		size := frame + proto.Size(member)
 		if size > *remaining {
 			break

@@ -78,11 +78,15 @@ type Member struct {
 	ID     pki.ID
 	Name   string
 	Reason Reason // why it was missed; zero if it was reached
+
+	// Excused means that a query succeeds without this member's answer, unless it sets RequireAnswers. The member
+	// lacks the tags or the handler, has left, or joined with a standing token and has stopped responding.
+	Excused bool
 }
 
 // size is an upper bound on the member's encoded size.
 func (m Member) size() int {
-	const frame = 12
+	const frame = 14
 	return frame + len(m.ID) + len(m.Name)
 }
 
@@ -111,8 +115,10 @@ type roster struct {
 // note records that m was reached, or why it may have been missed. It reports whether m is new.
 func (r *roster) note(m Member) bool {
 	before, known := r.members[m.ID]
-	// Reaching a member is final. Among the reasons for missing it, the highest applies.
-	supersedes := before.Reason != 0 && (m.Reason == 0 || m.Reason > before.Reason)
+	// Reaching a member is final. Among the reasons for missing it, the highest applies. Of equal ones, an excuse
+	// applies, because a node of release 0.8 never gives one.
+	excuses := m.Reason == before.Reason && m.Excused
+	supersedes := before.Reason != 0 && (m.Reason == 0 || m.Reason > before.Reason || excuses)
 	switch {
 	case known && !supersedes:
 		return false

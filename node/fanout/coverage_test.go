@@ -188,8 +188,8 @@ func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		// All 50 nodes fit in a view of 256, so the asker calls the other 49 itself.
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
-		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
-		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.maxHops != 1 {
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
+		if err != nil || r.Coverage != Complete || len(r.Answers) != 50 || len(n.asked) != 49 || n.maxHops != 1 {
 			t.Errorf("error %v: got %d answers from %d calls over %d hops, want 50 from 49 over 1",
 				err, len(r.Answers), len(n.asked), n.maxHops)
 		}
@@ -202,10 +202,10 @@ func TestLostAnswersAreNamed(t *testing.T) {
 		// With 60 nodes and views of 8, the query has to be relayed.
 		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
 		n.nodes[n.ids[1]].crashes = true
-		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
 		lost := slices.ContainsFunc(r.Missed, func(m Member) bool { return m.Reason == Lost })
-		if !errors.Is(err, ErrIncomplete) || r.Coverage != Partial || !lost || len(r.Reached) != len(r.Answers) {
-			t.Errorf("got %v with %d answers, %d reached, missed %v; want ErrIncomplete and a lost member",
+		if err != nil || r.Coverage != Partial || !lost || len(r.Reached) != len(r.Answers) {
+			t.Errorf("got %v with %d answers, %d reached, missed %v; want partial coverage and a lost member",
 				err, len(r.Answers), len(r.Reached), r.Missed)
 		}
 	})
@@ -263,29 +263,27 @@ func (c *countedIDs) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// In a network of three nodes, RequireAll turns a failed handler, unknown coverage or a missed member into an error.
-// Without RequireAll, the same queries succeed. A busy handler is an error even then.
-func TestRequireAll(t *testing.T) {
+// In a network of three nodes, the result shows a failed handler, isolation or a missed member. Only a busy handler is an
+// error of the engine.
+func TestResultShowsGaps(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
 		asker, other := n.views[n.ids[0]], n.nodes[n.ids[1]]
 		if err := other.engine.Handle("fails", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("no disk") }); err != nil {
 			t.Fatal(err)
 		}
-		// check runs q without RequireAll, which must succeed, and then with it, which must return the error want.
-		check := func(q Query, want string) {
+		check := func(q Query, coverage Coverage, missed ...Member) Result {
 			t.Helper()
-			if _, err := asker.engine.Query(t.Context(), q); err != nil {
-				t.Errorf("without RequireAll: %v", err)
+			r, err := asker.engine.Query(t.Context(), q)
+			if err != nil || r.Coverage != coverage || !slices.Equal(r.Missed, missed) {
+				t.Errorf("query %+v: got %v, coverage %s, missed %v; want %s and %v", q, err, r.Coverage, r.Missed, coverage, missed)
 			}
-			q.RequireAll = true
-			if _, err := asker.engine.Query(t.Context(), q); fmt.Sprint(err) != want {
-				t.Errorf("got %v, want %s", err, want)
-			}
+			return r
 		}
-		check(Query{}, "<nil>")
-		check(Query{Name: "fails"}, `the result is incomplete: the handler on n1 failed: "no disk"`)
-		check(Query{Fanout: 2}, "invalid query: a query with a fan-out samples the network, so it cannot require all answers")
+		check(Query{}, Complete)
+		if r := check(Query{Name: "fails"}, Complete); len(r.Answers) != 1 || r.Answers[0].Error != "no disk" {
+			t.Errorf("with a failing handler: got %+v, want its error", r.Answers)
+		}
 		if err := other.engine.Handle("busy", func(context.Context, []byte) ([]byte, error) { return nil, ErrBusy }); err != nil {
 			t.Fatal(err)
 		}
@@ -293,9 +291,10 @@ func TestRequireAll(t *testing.T) {
 			t.Errorf("with a busy handler: got %v, missed %v; want ErrBusy and one missed member", err, r.Missed)
 		}
 		asker.near.Isolated = true
-		check(Query{}, "the result is incomplete: cannot confirm that the query reached every member")
+		check(Query{}, Unknown)
 		n.hung[other.id] = true
-		check(Query{}, "the result is incomplete: missed n1 (timeout)")
+		check(Query{}, Partial, Member{ID: other.id, Name: "n1", Reason: Timeout})
+		check(Query{Tags: map[string]string{"tier": "web"}}, Partial, Member{ID: other.id, Name: "n1", Reason: Timeout, Excused: true})
 	})
 }
 

@@ -126,7 +126,6 @@ func register(handlers map[string]Handler, name string, h Handler) error {
 // with these exceptions, which return the partial result too:
 //
 //   - [ErrBusy], if the query could not finish in time because a node was overloaded;
-//   - [ErrIncomplete], if q.RequireAll is set;
 //   - the context's error, if ctx is done first.
 func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	all := q.Fanout == 0
@@ -173,7 +172,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	w.answers = answerSet{maxCount: MaxMembers, maxBytes: maxResultBytes}
 	w.run()
 	result := w.result()
-	return result, joinErrors(result.err(r.RequireAll, waited), ctx.Err())
+	return result, joinErrors(result.overload(waited), ctx.Err())
 }
 
 // Serve processes a request from a peer. It first acknowledges the request by calling the accepted

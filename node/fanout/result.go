@@ -20,41 +20,26 @@ type Result struct {
 	Reached  []Member // members that processed the query, with or without a handler; sorted by name
 	Missed   []Member // members that did not, each with the reason; sorted by name
 
-	// These fields are set only with Query.RequireAnswers.
-	Unanswered []Member // matching members without a successful answer; sorted by name
-	Exhaustive bool     // whether the node could determine which members match, so Unanswered has them all
+	// Truncated means that part of the result was too late or too large, so Missed may lack members.
+	Truncated bool
+
+	// Unanswered lists the members that make Node.Query fail, sorted by name. With Query.RequireAnswers, those are
+	// all matching members without a successful answer, and Exhaustive says whether the node could tell which match.
+	Unanswered []Member
+	Exhaustive bool
 }
 
-// err returns the error for a result that is incomplete because of overload, or that does not meet
-// Query.RequireAll. Waited says whether the query had to wait for the local node.
-func (r Result) err(requireAll, waited bool) error {
-	busy := func(m Member) bool { return m.Reason == Busy }
-	overloaded := r.Coverage == Partial && (waited || slices.ContainsFunc(r.Missed, busy))
-	firstFailed := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Error != "" })
-	switch {
-	case overloaded && requireAll:
-		return fmt.Errorf("%w: %w: %s", ErrIncomplete, ErrBusy, r.gap())
-	case overloaded:
-		return fmt.Errorf("%w: %s", ErrBusy, r.gap())
-	case !requireAll:
-		return nil
-	case r.Coverage != Complete:
-		return fmt.Errorf("%w: %s", ErrIncomplete, r.gap())
-	case firstFailed >= 0:
-		return fmt.Errorf("%w: the handler on %s failed: %q", ErrIncomplete, r.Answers[firstFailed].Name, r.Answers[firstFailed].Error)
-	}
-	return nil
-}
-
-// gap describes what a result that is not complete lacks.
-func (r Result) gap() string {
+// overload returns ErrBusy if the result is partial because of overload. Waited says whether the query had to wait for
+// the local node.
+func (r Result) overload(waited bool) error {
 	const maxNamed = 5
+	busy := func(m Member) bool { return m.Reason == Busy }
 	switch {
-	case len(r.Missed) > 0:
-		names := lists.Map(r.Missed, func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
-		return "missed " + lists.JoinFirst(names, maxNamed)
-	case r.Coverage == Partial:
-		return "part of the result did not arrive in time or exceeded a size limit"
+	case r.Coverage != Partial, !waited && !slices.ContainsFunc(r.Missed, busy):
+		return nil
+	case len(r.Missed) == 0:
+		return fmt.Errorf("%w: part of the result did not arrive in time or exceeded a size limit", ErrBusy)
 	}
-	return "cannot confirm that the query reached every member"
+	names := lists.Map(r.Missed, func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
+	return fmt.Errorf("%w: missed %s", ErrBusy, lists.JoinFirst(names, maxNamed))
 }

@@ -26,14 +26,15 @@ func (q Query) wrapped() (Query, error) {
 	return q, nil
 }
 
-// unwrapTags returns the handler name and payload of a request. ok is false if the node lacks a
+// unwrapTags returns the task of a request, without its handler. ok is false if the node lacks a
 // required tag or the request is malformed, in which case the node only forwards it.
-func (r Request) unwrapTags(node Tagged) (name string, question []byte, ok bool) {
+func (r Request) unwrapTags(node Tagged) (t task, ok bool) {
 	if r.Name != tagged {
-		return r.Name, r.Question, true
+		return task{name: r.Name, question: r.Question}, true
 	}
 	head, question, _ := bytes.Cut(r.Question, []byte("\n"))
 	inner, query, _ := bytes.Cut(head, []byte("?"))
 	wanted, err := pki.ParseTags(string(query))
-	return string(inner), question, err == nil && node != nil && pki.HasTags(node.Tags(), wanted)
+	t = task{name: string(inner), question: question, tags: pki.TagList(wanted)}
+	return t, err == nil && node != nil && pki.HasTags(node.Tags(), wanted)
 }

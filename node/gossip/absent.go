@@ -31,6 +31,9 @@ type absentMembers struct {
 	nextReport  time.Time // of the missing members
 	lastMissing time.Time // when members were last missing, or the start
 	recoverAt   time.Time // when the members from before the start are overdue; zero afterward
+
+	connectedAt time.Time // when the node first had an active peer
+	inquired    bool      // see inquire
 }
 
 // newAbsentMembers loads the saved record of admissions. It only reads revocationRecords.

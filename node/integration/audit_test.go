@@ -123,7 +123,8 @@ func TestAuditOfUse(t *testing.T) {
 		_ = forward.Close()
 		testutil.Must(web.Query(t.Context(), node.Query{Name: "open"}))
 		// This handler accepts only queries that db has signed, so the query must not be logged as accepted.
-		testutil.Must(web.Query(t.Context(), node.Query{Name: "own"}))
+		_, refusal := web.Query(t.Context(), node.Query{Name: "own"})
+		expectErrorContains(t, refusal, "n0 (refused)")
 		db.assignRoles(web.ID(), "other")
 		testutil.NoError(t, callEcho(echo, 0))
 		stopAll([]*testNode{web, db})

@@ -24,7 +24,7 @@ import (
 // mustReach fails the test unless a default query is complete and reaches want members.
 func (tn *testNode) mustReach(want int) {
 	tn.nw.t.Helper()
-	if r, err := tn.Query(context.Background(), node.Query{RequireAll: true}); err != nil || len(r.Answers) != want {
+	if r, err := tn.Query(context.Background(), node.Query{}); err != nil || r.Coverage != fanout.Complete || len(r.Answers) != want {
 		tn.nw.t.Errorf("query from %s: %d answers, want %d: %v", tn.name, len(r.Answers), want, err)
 	}
 }
@@ -44,13 +44,17 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		nw.advance(10 * time.Second)
 		nodes[3].kill()
 		result, err := nodes[0].Query(context.Background(), node.Query{})
-		if err != nil || result.Coverage != fanout.Partial || len(result.Missed) != 1 || result.Missed[0].Name != "n3" ||
+		if !errors.Is(err, node.ErrIncomplete) || result.Coverage != fanout.Partial || len(result.Missed) != 1 || result.Missed[0].Name != "n3" ||
 			len(result.Reached) != 5 {
-			t.Errorf("right after a crash: got %v, coverage %s, missed %v; want partial coverage that misses n3",
+			t.Errorf("right after a crash: got %v, coverage %s, missed %v; want ErrIncomplete and partial coverage that misses n3",
 				err, result.Coverage, result.Missed)
 		}
 		nw.waitForAlivePeers(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
-		nodes[0].mustReach(5)
+		if result, err := nodes[0].Query(context.Background(), node.Query{}); !errors.Is(err, node.ErrIncomplete) ||
+			result.Coverage != fanout.Complete || len(result.Answers) != 5 {
+			t.Errorf("with a dead member: got %v, coverage %s, %d answers; want ErrIncomplete, complete coverage and 5 answers",
+				err, result.Coverage, len(result.Answers))
+		}
 		nw.advance(20 * time.Second) // failed connections now wait for seconds between attempts
 		nodes[3].start()
 		nodes[3].mustReach(6)
@@ -62,9 +66,9 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		// The founder restarts alone.
 		stopAll(nodes)
 		nodes[0].start()
-		if result, err := nodes[0].Query(context.Background(), node.Query{}); err != nil || result.Coverage != fanout.Unknown ||
-			len(result.Answers) != 1 {
-			t.Errorf("on an isolated node: got %v, coverage %s, %d answers; want unknown coverage and 1 answer",
+		if result, err := nodes[0].Query(context.Background(), node.Query{}); !errors.Is(err, node.ErrIncomplete) ||
+			result.Coverage != fanout.Unknown || len(result.Answers) != 1 {
+			t.Errorf("on an isolated node: got %v, coverage %s, %d answers; want ErrIncomplete, unknown coverage and 1 answer",
 				err, result.Coverage, len(result.Answers))
 		}
 		nodes[0].stop()
@@ -90,7 +94,7 @@ func TestOneSlowHandler(t *testing.T) {
 		for _, tn := range nodes {
 			r, err := tn.Query(context.Background(), node.Query{Name: "load"})
 			wantMissed := []fanout.Member{{ID: nodes[7].ID(), Name: "n7", Reason: fanout.Timeout}}
-			if err != nil || len(r.Answers) != 7 || !slices.Equal(r.Missed, wantMissed) {
+			if !errors.Is(err, node.ErrIncomplete) || len(r.Answers) != 7 || !slices.Equal(r.Missed, wantMissed) {
 				t.Errorf("query from %s: got %v, %d answers, missed %v; want 7 answers and a timeout for n7",
 					tn.name, err, len(r.Answers), r.Missed)
 			}
@@ -108,7 +112,7 @@ func TestQueriesUnderLoad(t *testing.T) {
 		nodes := nw.startServers(2)
 		const sequential = 2048
 		for i := range sequential {
-			if _, err := nodes[0].Query(context.Background(), node.Query{Budget: fanout.MaxBudget, RequireAll: true}); err != nil {
+			if _, err := nodes[0].Query(context.Background(), node.Query{Budget: fanout.MaxBudget}); err != nil {
 				t.Fatalf("sequential query %d: %v", i, err)
 			}
 		}

@@ -102,8 +102,8 @@ func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 		if err := n1.HandleQuery("break", node.Allow("*"), func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := founder.Query(context.Background(), fanout.Query{Name: "break"}); err != nil || len(r.Answers) != 1 ||
-			r.Answers[0].Error != "internal error" {
+		if r, err := founder.Query(context.Background(), fanout.Query{Name: "break"}); !errors.Is(err, node.ErrIncomplete) ||
+			len(r.Answers) != 1 || r.Answers[0].Error != "internal error" {
 			t.Errorf("query to a panicking handler: got %+v, %v; want one answer with an internal error", r, err)
 		}
 		if err := n1.Ping(context.Background(), founder.ID(), 1,

@@ -5,12 +5,14 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/testhook"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestMain(m *testing.M) {
 	store.SkipSync()
+	testhook.SmallViews = true
 	testenv.TuneHeap(400)
 	m.Run()
 }

@@ -26,7 +26,7 @@ func BenchmarkQuery(b *testing.B) {
 	ctx, payload := context.Background(), make([]byte, 100)
 	asker := queryNodes(b, size)[0]
 	query := func() error {
-		r, err := asker.Query(ctx, node.Query{Name: "echo", Question: payload, RequireAll: true})
+		r, err := asker.Query(ctx, node.Query{Name: "echo", Question: payload})
 		if err == nil && len(r.Answers) != size {
 			err = fmt.Errorf("%d answers", len(r.Answers))
 		}

@@ -67,16 +67,19 @@ func TestQuery(t *testing.T) {
 		}
 
 		// A node that has just died does not delay the query beyond its budget.
+		dead := nodes[3].ID()
 		nodes[3].kill()
 		began = time.Now()
 		r, err = nodes[1].Query(context.Background(), fanout.Query{})
-		if got, want := answers(r), "n0, n1, n2, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
+		if got, want := answers(r), "n0, n1, n2, n4, n5, n6"; !errors.Is(err, node.ErrIncomplete) || got != want ||
+			time.Since(began) > fanout.DefaultBudget {
 			t.Errorf("with n3 dead, Query returned %v and the answers %q, want %q; it took %s: %+v",
 				err, got, want, time.Since(began), r)
 		}
 
 		// With Links, nodes answer even without a handler. First, wait until every peer's latency is measured.
 		nw.advance(time.Minute)
+		nodes[1].forget(dead)
 		r, err = nodes[1].Query(context.Background(), fanout.Query{Name: "map", Links: true})
 		if err != nil || len(r.Answers) != 6 || !r.Answers[0].Unknown || len(r.Answers[0].Links) < 2 || r.Answers[0].Links[0].Latency != 10*time.Millisecond {
 			t.Errorf("query for links: got %v and %+v, want 6 answers with links of 10ms", err, r)

@@ -40,7 +40,7 @@ func TestRelayCallsItsEdgeOverItsOwnLink(t *testing.T) {
 					n.t.Errorf("%s from %s: got %v after %v, want success at once", kind, relay.name, err, took)
 				}
 			}
-			if _, err := relay.Query(n.t.Context(), node.Query{RequireAll: true}); err != nil {
+			if _, err := relay.Query(n.t.Context(), node.Query{}); err != nil {
 				n.t.Errorf("query from %s: %v", relay.name, err)
 			}
 			_ = balanced.Close()

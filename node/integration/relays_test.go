@@ -198,7 +198,7 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 			if err := callEcho(from.dialPeer(b.name), 0); err != nil || n.relayBetween(from, b) != pub {
 				t.Errorf("call from %s to %s: got %v, want success through the relay", from.name, b.name, err)
 			}
-			if r, err := from.Query(n.t.Context(), node.Query{RequireAll: true}); err != nil || len(r.Answers) < 3 {
+			if r, err := from.Query(n.t.Context(), node.Query{}); err != nil || len(r.Answers) < 3 {
 				t.Errorf("query from %s: got %d answers and %v, want at least 3", from.name, len(r.Answers), err)
 			}
 		}

@@ -159,7 +159,7 @@ func callStock(ctx context.Context, conn grpc.ClientConnInterface, options ...gr
 func (f *fleet) reachesAll(from *node.Node) {
 	f.Helper()
 	for began := time.Now(); ; time.Sleep(2 * time.Second) {
-		r, err := from.Query(f.Context(), node.Query{RequireAll: true})
+		r, err := from.Query(f.Context(), node.Query{})
 		if err == nil && len(r.Answers) == len(f.nodes) {
 			return
 		}
@@ -404,7 +404,7 @@ func (f *fleet) forget(from, gone *node.Node) {
 		f.Fatal("no node lists the member that left")
 	}
 	id := gone.ID()
-	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:], RequireAll: true})
+	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:]})
 	if err != nil || len(r.Answers) != len(f.nodes) || listed() {
 		f.Errorf("forget: %d of %d answered, error %v, still listed: %t", len(r.Answers), len(f.nodes), err, listed())
 	}

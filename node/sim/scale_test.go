@@ -147,7 +147,7 @@ func (s scale) queries() {
 	size := len(s.running())
 	for _, m := range s.spread(3) {
 		began, callsBefore := time.Now(), s.calls.Load()
-		r, err := m.engine.Query(s.Context(), fanout.Query{RequireAll: true})
+		r, err := m.finder.Query(s.Context(), fanout.Query{})
 		s.Logf("query from %s: %s, %d answers in %s, %.1f calls per node", m.name, r.Coverage, len(r.Answers),
 			time.Since(began).Round(time.Millisecond), float64(s.calls.Load()-callsBefore)/float64(size))
 		if err != nil || len(r.Answers) != size {

@@ -24,7 +24,8 @@ type Admission struct {
 func EncodeAdmission(a Admission) []byte {
 	pb := &gossippb.AdmissionRecord{
 		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since, Expected: a.Expected,
-		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former, RemovalsHash: a.RemovalsHash,
+		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Dismissed: a.Absence.Dismissed,
+		Watched: a.Watched, FormerNames: a.Former, RemovalsHash: a.RemovalsHash,
 	}
 	if a.Name != "" { // the name comes from a signed member record, which contains the chain
 		pb.Contact = Envelope(a.Signed)
@@ -99,14 +100,14 @@ func parseAdmission(
 	a.RemovalsHash = pb.GetRemovalsHash()
 	a.Former = pb.GetFormerNames()
 	a.Expected = pb.GetExpected()
-	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}
+	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Dismissed: pb.GetDismissed(), Since: pb.GetAbsentSinceMs()}
 	a.Watched = pb.GetWatched()
 	return a, err
 }
 
 // absenceMessage converts a report about an absent member to protobuf.
 func absenceMessage(r admissions.Report) *gossippb.Absence {
-	return &gossippb.Absence{Node: r.ID[:], Silent: r.Silent, SinceMs: r.Since}
+	return &gossippb.Absence{Node: r.ID[:], Silent: r.Silent, Dismissed: r.Dismissed, SinceMs: r.Since}
 }
 
 // parseAbsence validates a report about an absent member.
@@ -116,6 +117,7 @@ func parseAbsence(pb *gossippb.Absence) (r admissions.Report, err error) {
 	}
 	r.ID = pki.ID(pb.GetNode())
 	r.Silent = pb.GetSilent()
+	r.Dismissed = pb.GetDismissed()
 	r.Since = pb.GetSinceMs()
 	return r, nil
 }

@@ -134,6 +134,7 @@ type Record struct {
 	Age     time.Duration // of the latest heartbeat
 	Own     bool          // the member itself reported this
 	Depth   int           // length of the admission chain
+	Died    bool          // it is a permanent server, and is known to have died instead of leaving
 
 	Diagnosis *Diagnosis // nil unless Own is set, the lookup asked for it and the member supports that
 }
@@ -149,6 +150,7 @@ func ExpectedRecord(a admissions.Record) Record {
 	_ = proto.Unmarshal(a.Signed.Payload, &pb) // it was validated before it was stored
 	r := LostRecord(a.Chain.Subject().ID(), a.Name)
 	r.State, r.Tags = view.Left, pb.GetTags()
+	r.Died = a.Absence.Died()
 	return r
 }
 
@@ -160,7 +162,7 @@ func (r Record) Lost() bool { return r.Sequence == 0 }
 // signed member record, and otherwise only an unsigned summary of it.
 func EncodeRecord(r Record, signed bool) []byte {
 	pb := &gossippb.LookupRecord{
-		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own,
+		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own, Died: r.Died,
 		AgeMs: uint64(max(0, r.Age.Milliseconds())), Depth: uint32(r.Depth), //nolint:gosec // at most pki.MaxDepth
 	}
 	pb.Diagnosis = encodeDiagnosis(r.Diagnosis)
@@ -189,7 +191,7 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 		return r, fmt.Errorf("unknown state %d", pb.GetState())
 	}
 	r = Record{
-		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), //nolint:gosec // checked above
+		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), Died: pb.GetDied(), //nolint:gosec // checked above
 		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond,
 		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
 	}

@@ -61,7 +61,8 @@ func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
 			return fmt.Errorf("read answers: node ID is %d bytes long, expected %d", len(entry.GetNode()), len(pki.ID{}))
 		}
 		reason := fanout.Reason(min(entry.GetMissed(), math.MaxUint8))
-		if err := into.AddMember(fanout.Member{ID: pki.ID(entry.GetNode()), Name: entry.GetName(), Reason: reason}); err != nil {
+		member := fanout.Member{ID: pki.ID(entry.GetNode()), Name: entry.GetName(), Reason: reason, Excused: entry.GetExcused()}
+		if err := into.AddMember(member); err != nil {
 			return fmt.Errorf("read answers: %w", err)
 		}
 	}
@@ -135,7 +136,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 
 		for _, m := range r.Members {
 			const overhead = 4 // tag and length of the entry
-			entry := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason)}
+			entry := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason), Excused: m.Excused}
 			size := overhead + proto.Size(entry)
 			if size > capacity {
 				if !yield(pb) {

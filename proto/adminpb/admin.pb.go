@@ -8958,10 +8958,12 @@ type QueryResponse struct {
 	Reached  []*QueryMember `protobuf:"bytes,9,rep,name=reached,proto3" json:"reached,omitempty"` // Members that processed the query, sorted by name.
 	Missed   []*QueryMember `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`  // Members that did not, sorted by name.
 	// Number of members that were reached and missed. The lists are cut short if they do not fit.
-	ReachedCount  uint32         `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
-	MissedCount   uint32         `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
-	Busy          bool           `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"`        // True if the result is partial because a node was overloaded.
-	Matching      *QueryMatching `protobuf:"bytes,14,opt,name=matching,proto3" json:"matching,omitempty"` // Set if the request asked for it.
+	ReachedCount uint32         `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
+	MissedCount  uint32         `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
+	Busy         bool           `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"`        // True if the result is partial because a node was overloaded.
+	Matching     *QueryMatching `protobuf:"bytes,14,opt,name=matching,proto3" json:"matching,omitempty"` // Set if the request asked for it.
+	// True if part of the result was too late or too large, so that missed may lack members.
+	Truncated     bool `protobuf:"varint,15,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9087,6 +9089,13 @@ func (x *QueryResponse) GetMatching() *QueryMatching {
 	return nil
 }
 
+func (x *QueryResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
 // QueryMatching accounts for the server-mode members that match a query's tags, including dead ones.
 // Each has either an answer without an error, or is counted here.
 type QueryMatching struct {
@@ -9151,10 +9160,12 @@ func (x *QueryMatching) GetExhaustive() bool {
 
 // QueryMember is a member that a query reached or missed.
 type QueryMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // Why the member was missed, such as "timeout"; empty if it was reached.
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Reason string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // Why the member was missed, such as "timeout"; empty if it was reached.
+	// True if the query can succeed without the member's answer. See docs/reference/queries.md.
+	Excused       bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9208,6 +9219,13 @@ func (x *QueryMember) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *QueryMember) GetExcused() bool {
+	if x != nil {
+		return x.Excused
+	}
+	return false
 }
 
 type FindRequest struct {
@@ -10888,7 +10906,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bmatching\x18\b \x01(\bR\bmatching\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\a\x10\bR\x06signed\"\xe1\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\a\x10\bR\x06signed\"\xff\x03\n" +
 	"\rQueryResponse\x123\n" +
 	"\aanswers\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryAnswerR\aanswers\x12\x19\n" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x12\x14\n" +
@@ -10903,7 +10921,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rreached_count\x18\v \x01(\rR\freachedCount\x12!\n" +
 	"\fmissed_count\x18\f \x01(\rR\vmissedCount\x12\x12\n" +
 	"\x04busy\x18\r \x01(\bR\x04busy\x127\n" +
-	"\bmatching\x18\x0e \x01(\v2\x1b.g2g.admin.v1.QueryMatchingR\bmatchingJ\x04\b\a\x10\bR\x05short\"\x95\x01\n" +
+	"\bmatching\x18\x0e \x01(\v2\x1b.g2g.admin.v1.QueryMatchingR\bmatching\x12\x1c\n" +
+	"\ttruncated\x18\x0f \x01(\bR\ttruncatedJ\x04\b\a\x10\bR\x05short\"\x95\x01\n" +
 	"\rQueryMatching\x129\n" +
 	"\n" +
 	"unanswered\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryMemberR\n" +
@@ -10911,11 +10930,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x10unanswered_count\x18\x02 \x01(\rR\x0funansweredCount\x12\x1e\n" +
 	"\n" +
 	"exhaustive\x18\x03 \x01(\bR\n" +
-	"exhaustive\"I\n" +
+	"exhaustive\"c\n" +
 	"\vQueryMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\";\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\aexcused\x18\x04 \x01(\bR\aexcused\";\n" +
 	"\vFindRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\".\n" +

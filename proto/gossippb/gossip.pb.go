@@ -1921,8 +1921,10 @@ type Absence struct {
 	// left.
 	Silent bool `protobuf:"varint,2,opt,name=silent,proto3" json:"silent,omitempty"`
 	// The time of its last heartbeat, or when it stopped counting, in Unix milliseconds. Must be
-	// positive.
-	SinceMs       int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// positive. The value 1 means that the sender does not know why the member is absent.
+	SinceMs int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// Set if the member went silent, but no longer counts as missing.
+	Dismissed     bool `protobuf:"varint,4,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1976,6 +1978,13 @@ func (x *Absence) GetSinceMs() int64 {
 		return x.SinceMs
 	}
 	return 0
+}
+
+func (x *Absence) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
 }
 
 type PushResponse struct {
@@ -4195,7 +4204,10 @@ type QueryMember struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// 0 if the member was reached. Otherwise, 1 (not relayed), 2 (lost), 3 (late), 4 (unreachable), 5
 	// (timeout), 6 (too large) or 7 (busy). Codes 8 to 10 are reserved.
-	Missed        uint32 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed uint32 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
+	// Set if no answer is due from this missed member: it lacks a tag of the query, or it joined with a
+	// standing token and is late or unreachable.
+	Excused       bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4249,6 +4261,13 @@ func (x *QueryMember) GetMissed() uint32 {
 		return x.Missed
 	}
 	return 0
+}
+
+func (x *QueryMember) GetExcused() bool {
+	if x != nil {
+		return x.Excused
+	}
+	return false
 }
 
 // LookupRequest is the payload of the built-in queries g2g.find and g2g.list. A member must match
@@ -4429,7 +4448,9 @@ type AdmissionRecord struct {
 	// it since. `contact` then has its latest tags.
 	Expected bool `protobuf:"varint,11,opt,name=expected,proto3" json:"expected,omitempty"`
 	// In a node's record of itself, the hash of its hashes of grants and of revocation records. Release 0.8 omits it.
-	RemovalsHash  uint64 `protobuf:"fixed64,12,opt,name=removals_hash,json=removalsHash,proto3" json:"removals_hash,omitempty"`
+	RemovalsHash uint64 `protobuf:"fixed64,12,opt,name=removals_hash,json=removalsHash,proto3" json:"removals_hash,omitempty"`
+	// As in `Absence`. Read only from the node's own file.
+	Dismissed     bool `protobuf:"varint,13,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4548,6 +4569,13 @@ func (x *AdmissionRecord) GetRemovalsHash() uint64 {
 	return 0
 }
 
+func (x *AdmissionRecord) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
+}
+
 // RecordVersion identifies a member record.
 type RecordVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4622,7 +4650,10 @@ type LookupRecord struct {
 	// The length of the member's admission chain.
 	Depth uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
 	// Read only if `own` is set.
-	Diagnosis     *Diagnosis `protobuf:"bytes,8,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	Diagnosis *Diagnosis `protobuf:"bytes,8,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	// Set if the member is a server without a standing token, and the answering node knows that it died
+	// instead of leaving.
+	Died          bool `protobuf:"varint,9,opt,name=died,proto3" json:"died,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4711,6 +4742,13 @@ func (x *LookupRecord) GetDiagnosis() *Diagnosis {
 		return x.Diagnosis
 	}
 	return nil
+}
+
+func (x *LookupRecord) GetDied() bool {
+	if x != nil {
+		return x.Died
+	}
+	return false
 }
 
 // Diagnosis summarizes what is wrong with a node.
@@ -5055,11 +5093,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vgrants_hash\x18\v \x01(\x06R\n" +
 	"grantsHash\x12#\n" +
 	"\rleave_notices\x18\f \x01(\fR\fleaveNotices\x12\"\n" +
-	"\rfull_leaves_s\x18\r \x01(\rR\vfullLeavesS\"P\n" +
+	"\rfull_leaves_s\x18\r \x01(\rR\vfullLeavesS\"n\n" +
 	"\aAbsence\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x16\n" +
 	"\x06silent\x18\x02 \x01(\bR\x06silent\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x0e\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x1c\n" +
+	"\tdismissed\x18\x04 \x01(\bR\tdismissed\"\x0e\n" +
 	"\fPushResponse\"<\n" +
 	"\fProbeRequest\x12\x18\n" +
 	"\acontact\x18\x01 \x01(\rR\acontact\x12\x12\n" +
@@ -5204,11 +5243,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x124\n" +
 	"\amembers\x18\x03 \x03(\v2\x1a.g2g.gossip.v1.QueryMemberR\amembers\x123\n" +
 	"\bcoverage\x18\x04 \x01(\x0e2\x17.g2g.gossip.v1.CoverageR\bcoverage\x12\x18\n" +
-	"\ainterim\x18\x05 \x01(\bR\ainterim\"M\n" +
+	"\ainterim\x18\x05 \x01(\bR\ainterim\"g\n" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xe0\x02\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\x12\x18\n" +
+	"\aexcused\x18\x04 \x01(\bR\aexcused\"\xe0\x02\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -5224,7 +5264,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04role\x18\n" +
 	" \x01(\tR\x04role\x12\x12\n" +
 	"\x04lost\x18\v \x01(\bR\x04lost\x12\x1a\n" +
-	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\x95\x03\n" +
+	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\xb3\x03\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -5238,10 +5278,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\fformer_names\x18\n" +
 	" \x03(\tR\vformerNames\x12\x1a\n" +
 	"\bexpected\x18\v \x01(\bR\bexpected\x12#\n" +
-	"\rremovals_hash\x18\f \x01(\x06R\fremovalsHash\"?\n" +
+	"\rremovals_hash\x18\f \x01(\x06R\fremovalsHash\x12\x1c\n" +
+	"\tdismissed\x18\r \x01(\bR\tdismissed\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\x9a\x02\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xae\x02\n" +
 	"\fLookupRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x120\n" +
 	"\asummary\x18\x02 \x01(\v2\x16.g2g.gossip.v1.ContactR\asummary\x12\x14\n" +
@@ -5250,7 +5291,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\x12\x10\n" +
 	"\x03own\x18\x06 \x01(\bR\x03own\x12\x14\n" +
 	"\x05depth\x18\a \x01(\rR\x05depth\x126\n" +
-	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\"\x8e\x01\n" +
+	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\x12\x12\n" +
+	"\x04died\x18\t \x01(\bR\x04died\"\x8e\x01\n" +
 	"\tDiagnosis\x12\x1a\n" +
 	"\bfindings\x18\x01 \x03(\tR\bfindings\x12/\n" +
 	"\x13certificate_overdue\x18\x02 \x01(\bR\x12certificateOverdue\x12\x17\n" +

@@ -47,9 +47,10 @@ type QueryView struct {
 	UnansweredCount int          `json:"unanswered_count"`
 	Unanswered      []MemberView `json:"unanswered"` // matching members without a successful answer
 
-	Counted bool `json:"-"` // the node looked for the matching members
-	Busy    bool `json:"-"` // the result is partial because of overload
-	CutOff  bool `json:"-"` // the node's result did not arrive, so only the answers so far are known
+	Counted   bool `json:"-"` // the node looked for the matching members
+	Busy      bool `json:"-"` // the result is partial because of overload
+	Truncated bool `json:"-"` // part of the result was lost, so Missed may lack members
+	CutOff    bool `json:"-"` // the node's result did not arrive, so only the answers so far are known
 
 	Asked, Seen, Failed, Instead uint32 `json:"-"`
 }
@@ -63,14 +64,15 @@ const (
 
 // MemberView is a member that a query reached or missed.
 type MemberView struct {
-	ID     string `json:"id"`
-	Name   string `json:"name"`
-	Reason string `json:"reason"` // why it was missed; empty if it was reached
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Reason  string `json:"reason"` // why it was missed; empty if it was reached
+	Excused bool   `json:"-"`      // the query can succeed without its answer
 }
 
 func membersOf(members []*adminpb.QueryMember) []MemberView {
 	return cli.NonNil(cli.Map(members, func(m *adminpb.QueryMember) MemberView {
-		return MemberView{ID: m.GetId(), Name: m.GetName(), Reason: m.GetReason()}
+		return MemberView{ID: m.GetId(), Name: m.GetName(), Reason: m.GetReason(), Excused: m.GetExcused()}
 	}))
 }
 
@@ -154,6 +156,8 @@ func queryViewOf(reply *adminpb.QueryResponse) QueryView {
 		Missed: membersOf(reply.GetMissed()), MissedCount: int(reply.GetMissedCount()),
 		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(),
 	}
+	unnamedLoss := v.Coverage == Partial && v.MissedCount == 0 // all that a node of release 0.8 reveals
+	v.Truncated = reply.GetTruncated() || unnamedLoss
 	matching := reply.GetMatching()
 	v.Counted = matching != nil
 	v.Unanswered = membersOf(matching.GetUnanswered())

@@ -22,7 +22,7 @@ func NewForgetCommand(a *cli.App) *cobra.Command {
 dead.keep to pass. Use it after you replace a machine, so that the old node stops triggering alerts.
 Each member forgets the peer only if it considers the peer dead or left, and emits a "forgotten"
 event. The peer also stops counting toward the findings "partitioned" and "outage", which outlast
-dead.keep, and toward "g2g query --require-answers".
+dead.keep, and no longer fails "g2g query".
 
 PEER is a name, an ID or an ID prefix. A name means every dead or left peer that has it, and never a
 live one. If no listed peer matches, the command looks among the absent members that

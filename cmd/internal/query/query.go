@@ -4,9 +4,7 @@ package query
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +16,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/proto/adminpb"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 const queryHelp = `Runs the handler NAME on every server-mode member, including this node, and prints the answers. With
@@ -30,17 +27,16 @@ A summary on standard error says how many of the matching members answered, and 
 a successful answer. With --summary, -o json and -o jsonl print one object that holds the answers and
 these members, and the table is followed by a full list of them.
 
-By default, the exit status is 0 if any node answered, even with an error. It is 5 if none did, and
-1 if nodes were too busy to finish the query. Two flags are stricter. Both still print the answers.
+The answers are printed whatever the exit status. That is 3 if a matching member is dead or was
+missed, and otherwise 1 if a handler failed or refused the query, or if nodes were too busy. It is 5
+if no member has the handler and the tags. Run "g2g forget" for a dead server that will not return.
 
-  --require-answers  Every matching member must answer successfully. The status is 3 if one is dead,
-                     stopped or too slow, and otherwise 1 if one has no handler, failed or refused.
-                     Run "g2g forget" for a member that will not return.
-  --require-all      The query must reach every live member, matching or not (status 3), and no
-                     handler may fail (status 1). Dead members and missing handlers pass.
+No answer is due from a member that has no handler or has left, or from a dead member that joined
+with a standing token. With --require-answers, these fail the query too. A sample with --fanout
+succeeds if any node answers.
 
-A query that runs out of time prints the answers that it has, with a warning. If this node hangs or
-stops, the command prints the answers so far and exits with status 3, or with 130 if you interrupt it.
+If this node hangs or stops, the command prints the answers so far and exits with status 3, or with
+130 if you interrupt it.
 
 Every query is signed, so that a handler with an "allow" list can check who sent it.
 
@@ -55,8 +51,8 @@ const asText = "text"
 
 // queryOptions are the flags that control the output and the exit code.
 type queryOptions struct {
-	format                                     string
-	links, summary, requireAll, requireAnswers bool
+	format                         string
+	links, summary, requireAnswers bool
 }
 
 // NewQueryCommand returns the query command.
@@ -66,7 +62,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		Short: "Send a query across the network and collect the answers",
 		Long:  queryHelp,
 		Example: `  g2g query
-  g2g query disk --filter tag:tier=web --require-answers -o text
+  g2g query disk --filter tag:tier=web -o text
   g2g query inventory --question - --timeout 5s <order.txt
   g2g query --summary -o json | jq -r '.unanswered[].name'
   g2g query --map -o json | jq '.components | length'`,
@@ -77,8 +73,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	var o queryOptions
 	sample := c.Flags().Int("fanout", 0,
 		fmt.Sprintf("sample the network: each node forwards the query to this many peers (1 to %d)", fanout.MaxFanout))
-	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every live member is reached and no handler fails")
-	c.Flags().BoolVar(&o.requireAnswers, "require-answers", false, "fail unless every matching member answers successfully")
+	c.Flags().BoolVar(&o.requireAnswers, "require-answers", false, "also fail if a matching member has no handler or has stopped")
 	c.Flags().BoolVar(&o.summary, "summary", false, "also print the members without a successful answer on standard output")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", fanout.DefaultBudget,
@@ -92,8 +87,8 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		switch {
-		case (o.requireAll || o.requireAnswers) && c.Flags().Changed("fanout"):
-			return cli.WrongUsage("--require-all and --require-answers cannot be used with --fanout", "omit --fanout to query every member")
+		case o.requireAnswers && c.Flags().Changed("fanout"):
+			return cli.WrongUsage("--require-answers cannot be used with --fanout", "omit --fanout to query every member")
 		case o.requireAnswers && len(args) > 0 && args[0] == "":
 			return cli.WrongUsage("NAME is empty", "to ask every node for its identity, omit it")
 		case o.summary && (f.Value == cli.AsName || f.Value == asText):
@@ -162,28 +157,12 @@ func exactTags(texts []string) (map[string]string, error) {
 
 // query runs q, prints the result, and returns an error if it does not meet the options.
 func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRequest, o queryOptions) error {
-	var p api.Picture
-	if o.requireAll || o.requireAnswers {
-		p, _ = node.Picture(ctx) // the query reports any error
-	}
-
 	v, err := awaitAnswers(ctx, a, node, q, o.format)
 	if v.CutOff {
 		return reportCutOff(a, v, o, err)
 	}
 	if err != nil {
 		return err
-	}
-
-	for _, f := range p.Self.Status.Findings {
-		switch {
-		// Warn only of a partition or an outage, because the result may then omit members.
-		case f.Kind != health.Partitioned && f.Kind != health.Outage:
-		case !o.requireAnswers:
-			a.Warn("--require-all covers only live members, and %s", f.Message)
-		case v.MatchingCount == nil:
-			a.Warn("%s", f.Message)
-		}
 	}
 
 	if o.links {
@@ -194,32 +173,12 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 			return err
 		}
 	}
-	if why := whyTooLate(v); why != "" && v.Answered() > 0 {
-		a.Warn("the result is incomplete, because %s", why)
-	}
 
-	// If nodes were busy, or --require-all found the coverage incomplete, the errors below explain the lack of
-	// answers.
-	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
-		failure := noAnswers(v, q)
-		if o.requireAnswers && unansweredCode(v) == cli.ExitUnreachable {
-			failure.Code = cli.ExitUnreachable // the members are down, so do not report that none matches
-		}
-		return failure
+	if err := queryError(v, q, o.requireAnswers); err != nil {
+		return err
 	}
-
-	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
-		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
-		dead := slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == fanout.Dead.String() })
-		uncounted := v.MatchingCount == nil && v.Coverage == api.Complete
-		if dead || uncounted {
-			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that will not return"
-		}
-		return failure
-	}
-
 	a.Note("%s", describeQuery(v, q))
-	return queryError(v, o.requireAll)
+	return nil
 }
 
 // awaitAnswers sends q, and shows the elapsed time if a person is watching.

@@ -2,7 +2,6 @@ package query
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -62,32 +60,10 @@ func otherMissed(v api.QueryView) []api.MemberView {
 	return api.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
 }
 
-// whyTooLate says why the answers of members that may match the query came too late for it. It returns "" if none did.
-func whyTooLate(v api.QueryView) string {
-	absent := v.Missed
-	if v.MatchingCount != nil {
-		absent = v.Unanswered
-	}
-	has := func(reason fanout.Reason) bool {
-		return slices.ContainsFunc(absent, func(m api.MemberView) bool { return m.Reason == reason.String() })
-	}
-	// A relay that hangs or stops after its early answers counts as reached, so only the members behind it are named, if any.
-	unnamedLoss := v.MatchingCount == nil && v.Coverage == api.Partial && v.MissedCount == 0 && v.LeftOut == 0
-	lostRelay := v.Failed > 0 && (unnamedLoss || has(fanout.NotRelayed))
-	switch {
-	case has(fanout.Timeout):
-		return "the query ran out of time"
-	case lostRelay, has(fanout.Lost):
-		return "some answers did not arrive in time"
-	}
-	return ""
-}
-
 // describeQuery summarizes a result in one line.
 func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 	parts := append([]string{describeCount(v)}, describeUnanswered(v)...)
-	unnamedLoss := v.Coverage == api.Partial && v.MissedCount == 0
-	if !v.Counted || v.Coverage == api.Unknown || unnamedLoss || len(otherMissed(v)) > 0 {
+	if !v.Counted || v.Coverage == api.Unknown || v.Truncated || len(otherMissed(v)) > 0 {
 		parts = append(parts, describeCoverage(v, q))
 	}
 	if v.LeftOut > 0 {
@@ -151,22 +127,6 @@ func describeUnanswered(v api.QueryView) (clauses []string) {
 	return clauses
 }
 
-// unansweredCode returns the exit status for --require-answers.
-func unansweredCode(v api.QueryView) int {
-	// With these reasons, the member received the query. Any other reason means that it was not reached.
-	reachedReasons := []string{fanout.NoHandler.String(), fanout.HandlerFailed.String(), fanout.Refused.String()}
-	missed := func(m api.MemberView) bool { return !slices.Contains(reachedReasons, m.Reason) }
-	switch {
-	case v.Busy && v.UnansweredCount > 0:
-		return cli.ExitFailed
-	case v.MatchingCount == nil || v.UnansweredCount > len(v.Unanswered) || slices.ContainsFunc(v.Unanswered, missed):
-		return cli.ExitUnreachable
-	case v.UnansweredCount > 0:
-		return cli.ExitFailed
-	}
-	return cli.ExitDone
-}
-
 // describeCoverage returns the clause that says whether the query reached every member.
 func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
 	reached := "reached " + cli.Count(v.ReachedCount, "member")
@@ -181,64 +141,6 @@ func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
 		return "coverage unknown: --fanout samples the network"
 	}
 	return "coverage unknown: this node may be isolated"
-}
-
-// queryError returns the error for a result that was printed, if it is a failure.
-func queryError(v api.QueryView, requireAll bool) error {
-	failed := v.Errors()
-	switch {
-	case v.Busy:
-		return &cli.Failure{
-			Why:  errors.New("the result is partial because nodes are busy with other queries"),
-			Hint: "try again, or increase --timeout", Code: cli.ExitFailed,
-		}
-	case !requireAll:
-		return nil
-	case v.Coverage == api.Partial:
-		return &cli.Failure{Why: errors.New("the result is partial"), Code: cli.ExitUnreachable}
-	case v.Coverage != api.Complete:
-		return &cli.Failure{Why: errors.New("cannot confirm that every member was reached"), Code: cli.ExitUnreachable}
-	case len(failed) > 0:
-		return &cli.Failure{Why: fmt.Errorf("the handler failed on %s", cli.ListFirst(failed)), Code: cli.ExitFailed}
-	}
-	return nil
-}
-
-// noAnswers returns the error for a query that no node answered.
-func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
-	what := "the query"
-	tags := ""
-	hint := "run g2g peers --all to check the members' states and tags"
-	if q.GetName() != "" {
-		what = fmt.Sprintf("query %q", q.GetName())
-	}
-	if len(q.GetTags()) > 0 {
-		tags = " with " + cli.List(pki.TagList(q.GetTags()))
-	}
-
-	cause := fmt.Sprintf(" within %dms", q.GetTimeoutMs())
-	switch {
-	case v.UnansweredCount > 0:
-		cause = ": " + strings.Join(describeUnanswered(v), "; ")
-	case v.MatchingCount != nil:
-		cause = ": no server-mode member matches the filter"
-	}
-
-	anyUnanswered := func(reason fanout.Reason) bool {
-		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() })
-	}
-	mayBeMisspelled := !v.Counted && q.GetName() != "" && v.Coverage != api.Partial
-	coverageUnknown := v.Counted && v.Coverage == api.Unknown
-	switch {
-	case anyUnanswered(fanout.Timeout):
-		hint = "if the handler needs more time, increase --timeout"
-	case anyUnanswered(fanout.NoHandler) || mayBeMisspelled:
-		hint = "check the spelling of the query's name; g2g handler lists a node's handlers"
-	case len(otherMissed(v)) > 0 || coverageUnknown:
-		hint = describeCoverage(v, q)
-	}
-
-	return &cli.Failure{Why: fmt.Errorf("no node%s answered %s%s", tags, what, cause), Hint: hint, Code: cli.ExitNobody}
 }
 
 var missedListing = cli.Listing[api.MemberView]{

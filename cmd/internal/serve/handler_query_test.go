@@ -29,7 +29,8 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 		// The handler answers with the name of the query, and only the founder is in its from list.
 		for sender, want := range map[*host]string{w.founder: "disk_free", other: "refused:"} {
 			r, err := sender.Query(context.Background(), fanout.Query{Name: "disk_free"})
-			if err != nil || len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
+			if refused := sender == other; (err != nil) != refused || len(r.Answers) != 1 ||
+				!strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
 				t.Errorf("%s got %+v, %v; want %q", sender.cfg.Name, r.Answers, err, want)
 			}
 		}

@@ -224,7 +224,7 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 // ask returns what the only node with a handler answers, or "<nil>" if there is none.
 func (h *host) ask(name string) string {
 	r, err := h.Query(context.Background(), fanout.Query{Name: name, Budget: 20 * time.Second})
-	if err != nil || len(r.Answers) == 0 {
+	if len(r.Answers) == 0 {
 		return fmt.Sprint(err)
 	}
 	return string(r.Answers[0].Body) + r.Answers[0].Error

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
@@ -17,11 +18,9 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// Query runs a query, and implements its RequireAnswers. A query's result does not say which members
-// match or are dead, so Query lists the matching members at the same time. The view cannot replace that listing,
-// because it may lack a member or its newest tags.
+// Query runs a query. Unless that is a sample, it returns ErrIncomplete if an answer that is due is missing or is an error.
 func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
-	if !q.RequireAnswers || q.Fanout != 0 {
+	if q.Fanout != 0 {
 		return f.engine.Query(ctx, q)
 	}
 
@@ -30,9 +29,48 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 		return fanout.Result{}, err
 	}
 
-	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
 	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
-	listCtx, cancel := context.WithTimeout(ctx, budget)
+	if q.RequireAnswers {
+		return f.requireAnswers(ctx, s, q, budget)
+	}
+
+	deadline := time.Now().Add(budget)
+	r, err := f.engine.Query(ctx, q)
+	if !wasSent(r, err) {
+		return r, err
+	}
+
+	l := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}
+	r.Unanswered = f.overdue(ctx, deadline, s, l, &r)
+	switch {
+	case len(r.Unanswered) > 0:
+		return r, incomplete(errors.New(describeUnanswered(r.Unanswered)), err)
+	case r.Truncated:
+		return r, incomplete(errors.New("part of it did not arrive in time or exceeded a size limit"), err)
+	case r.Coverage == fanout.Unknown:
+		return r, incomplete(errors.New("this node cannot reach any peer"), err)
+	}
+	return r, err
+}
+
+// wasSent reports whether a query that ended with err has a result.
+func wasSent(r fanout.Result, err error) bool { return err == nil || len(r.Reached)+len(r.Missed) > 0 }
+
+// incomplete returns ErrIncomplete with its cause, and with the engine's own error if there is one.
+func incomplete(why, err error) error {
+	if err != nil {
+		why = fmt.Errorf("%w; %w", why, err)
+	}
+	return fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
+}
+
+// requireAnswers runs a query with RequireAnswers. A query's result does not say which members match or are dead, so it
+// lists the matching members at the same time. The view cannot replace that listing, because it may lack a member or its
+// newest tags.
+func (f *Finder) requireAnswers(ctx context.Context, s *overlay.Snapshot, q fanout.Query, budget time.Duration) (fanout.Result, error) {
+	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
+	deadline := time.Now().Add(budget)
+	listCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 
 	var listing Listing
@@ -46,13 +84,15 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 
 	q.RequireAnswers = false
 	r, err := f.engine.Query(ctx, q)
-	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
+	if !wasSent(r, err) {
 		return r, err
 	}
 
 	why := <-listed
 	lost := takeLost(&listing, s, r)
+	overdue := f.overdue(ctx, deadline, s, l, &r)
 	r.Unanswered = unanswered(s, l, listing, r)
+	markExcused(r.Unanswered, overdue, listing)
 	r.Exhaustive = listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
 
 	// The end of the listing's budget must not look like the end of the caller's context.
@@ -72,11 +112,25 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	default:
 		return r, err
 	}
+	return r, incomplete(why, err)
+}
 
-	if err != nil {
-		why = fmt.Errorf("%w; %w", why, err)
+// markExcused marks the unanswered members that would not fail the query without RequireAnswers. The listing adds the
+// deaths that only other nodes know of, on which a client or a new member depends.
+func markExcused(unanswered, overdue []fanout.Member, listing Listing) {
+	counts := map[pki.ID]bool{}
+	for _, m := range overdue {
+		counts[m.ID] = true
 	}
-	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
+	died := map[pki.ID]bool{}
+	for _, r := range listing.Records {
+		died[r.ID] = r.Died
+	}
+
+	for i, m := range unanswered {
+		diedElsewhere := died[m.ID] && m.Reason == fanout.Dead
+		unanswered[i].Excused = !counts[m.ID] && !diedElsewhere
+	}
 }
 
 // describeUnanswered names the members without a successful answer, and tells those that answered with an error from the others.
@@ -146,15 +200,24 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 
 	// A successful answer settles a member. A failed one replaces its reason.
 	for _, a := range r.Answers {
-		switch _, refused := reason.Match(reason.RefusedFormat, a.Error); {
-		case refused:
-			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
-		case a.Error != "":
-			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
-		case !a.Unknown:
+		if a.Error != "" {
+			due[a.ID] = failureOf(a)
+		} else if !a.Unknown {
 			delete(due, a.ID)
 		}
 	}
+	return sortedByName(due)
+}
 
-	return slices.SortedFunc(maps.Values(due), func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
+// failureOf returns the member whose answer is an error.
+func failureOf(a fanout.Answer) fanout.Member {
+	if _, refused := reason.Match(reason.RefusedFormat, a.Error); refused {
+		return fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
+	}
+	return fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
+}
+
+func sortedByName(members map[pki.ID]fanout.Member) []fanout.Member {
+	byName := func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) }
+	return slices.SortedFunc(maps.Values(members), byName)
 }

@@ -30,8 +30,8 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten,
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}
-	r, err := q.Query(ctx, query)
-	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
+	r, err := q.run(ctx, query, q.Engine.Query) // dead members are no error here
+	if err != nil && len(r.Answers) == 0 {      // otherwise, the result says what is missing
 		return report.Forgotten{}, err
 	}
 

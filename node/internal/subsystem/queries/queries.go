@@ -98,9 +98,16 @@ func New(cfg Config) (*Queries, error) {
 // Hooks discards the cached peers as soon as they are outdated.
 func (q *Queries) Hooks() driver.Hooks { return driver.Hooks{Observe: q.Cache.Observe} }
 
-// Query runs a query. On a node that has just started, it first waits for a peer, for at most three quarters of
+// Query runs a query, and fails if its result is incomplete.
+func (q *Queries) Query(ctx context.Context, query fanout.Query) (fanout.Result, error) {
+	return q.run(ctx, query, q.finder.Query)
+}
+
+// run runs a query with send. On a node that has just started, it first waits for a peer, for at most three quarters of
 // the query's budget. The wait is deducted from the budget.
-func (q *Queries) Query(ctx context.Context, query fanout.Query) (r fanout.Result, err error) {
+func (q *Queries) run(
+	ctx context.Context, query fanout.Query, send func(context.Context, fanout.Query) (fanout.Result, error),
+) (r fanout.Result, err error) {
 	budget := cmp.Or(query.Budget, fanout.DefaultBudget)
 	began := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
@@ -113,7 +120,7 @@ func (q *Queries) Query(ctx context.Context, query fanout.Query) (r fanout.Resul
 		if waited := time.Since(began); waited >= membership.PeerPoll && budget > 0 {
 			query.Budget = max(budget-waited, budget/4)
 		}
-		r, err = q.finder.Query(ctx, query)
+		r, err = send(ctx, query)
 		return len(r.Reached), r.Missed, err
 	})
 	if err != nil {

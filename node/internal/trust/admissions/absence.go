@@ -30,9 +30,20 @@ const (
 
 // An Absence says why a member is not running. It is zero if the member runs, or if nothing is known.
 type Absence struct {
-	Silent bool  // it went silent; otherwise, it left gracefully, was forgotten or was dismissed
-	Since  int64 // when that happened, in Unix milliseconds
+	Silent    bool  // it went silent; otherwise, it left gracefully, was forgotten or was dismissed
+	Dismissed bool  // it went silent, but no longer counts as missing
+	Since     int64 // when that happened, in Unix milliseconds
 }
+
+// Inquiry is the absence that a node reports in order to learn the real one. It is older than any other, so the receiver
+// corrects it.
+var Inquiry = Absence{Since: 1}
+
+// Known reports whether a says why the member is not running.
+func (a Absence) Known() bool { return a.Since > Inquiry.Since }
+
+// Died reports whether the member went silent, and has not been forgotten since.
+func (a Absence) Died() bool { return a.Silent || a.Dismissed }
 
 // A Report informs another node of an absence.
 type Report struct {
@@ -175,7 +186,7 @@ func (t *Table) Recover(now time.Time, running func(pki.ID) bool) {
 func (t *Table) Dismiss(before time.Time) {
 	for _, e := range t.entries {
 		if e.Absence.Silent && e.Absence.Since < before.UnixMilli() {
-			e.Absence = Absence{Since: max(0, e.Absence.Since-silenceWindow.Milliseconds())}
+			e.Absence = Absence{Dismissed: true, Since: max(0, e.Absence.Since-silenceWindow.Milliseconds())}
 			t.markUnsaved(e)
 		}
 	}

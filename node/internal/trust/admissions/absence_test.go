@@ -24,7 +24,7 @@ func TestMissing(t *testing.T) {
 	newMembers := func(n int, standing bool, admitted time.Time, silentEvery time.Duration) (list []Record) {
 		for i := range n {
 			count++
-			r := Record{Name: fmt.Sprint("n", count), Absence: Absence{true, silentAt.Add(time.Duration(i) * silentEvery).UnixMilli()}}
+			r := Record{Name: fmt.Sprint("n", count), Absence: Absence{Silent: true, Since: silentAt.Add(time.Duration(i) * silentEvery).UnixMilli()}}
 			key := testutil.Identity(r.Name).Key()
 			if standing {
 				r.Chain = testutil.Must(token.Admit(genesis, key, admitted))

@@ -1,0 +1,142 @@
+package lookup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/query/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// excusePoll is the interval at which a query checks what has become of the members that it could not call.
+	excusePoll = 20 * time.Millisecond
+
+	// heartbeatTransit allows for a heartbeat's time on the network, which also makes it look newer than it is.
+	heartbeatTransit = 500 * time.Millisecond
+)
+
+// overdue returns the members that owe r a successful answer, sorted by name. It marks the excused ones in r.Missed, and
+// corrects r.Coverage. It uses only the result and this node's records, of which s is a snapshot from before the query.
+// It can block until the deadline; see excuse.
+func (f *Finder) overdue(ctx context.Context, deadline time.Time, s *overlay.Snapshot, l wire.Lookup, r *fanout.Result) []fanout.Member {
+	f.excuse(ctx, deadline, s, l, r.Missed)
+
+	due := deadServers(s, l)
+	for _, m := range slices.Concat(r.Reached, r.Missed) {
+		if m.Reason == 0 {
+			delete(due, m.ID)
+		} else if !m.Excused {
+			due[m.ID] = m
+		}
+	}
+	for _, a := range r.Answers {
+		if a.Error != "" {
+			due[a.ID] = failureOf(a)
+		}
+	}
+
+	// A client that has reached no server cannot tell whether they are gone, or whether it is cut off.
+	reachedPeer := slices.ContainsFunc(r.Reached, func(m fanout.Member) bool { return m.ID != s.Self.ID })
+	if s.Self.Mode == pki.Client && !reachedPeer && len(due) == 0 {
+		r.Coverage = fanout.Unknown
+	}
+	return sortedByName(due)
+}
+
+// deadServers returns the permanent servers that match l, and that are neither running nor known to have left.
+func deadServers(s *overlay.Snapshot, l wire.Lookup) map[pki.ID]fanout.Member {
+	dead := map[pki.ID]fanout.Member{}
+	for _, r := range absentRecords(l, s) {
+		if r.Died {
+			dead[r.ID] = fanout.Member{ID: r.ID, Name: r.Name, Reason: fanout.Dead}
+		}
+	}
+
+	// A server that vanished while this node was stopped may have died, unless a peer has said otherwise.
+	for _, a := range s.Expected {
+		if a.Absence.Known() {
+			continue
+		}
+		if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
+			dead[r.ID] = fanout.Member{ID: r.ID, Name: r.Name, Reason: fanout.Dead}
+		}
+	}
+	return dead
+}
+
+// excuse marks the missed members from which no answer is due.
+//
+// A call can fail just before the news arrives that its peer has left or died. While that may be the case, excuse waits
+// for the failure detector, at most until the deadline. A member that is still in doubt then is not excused.
+func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snapshot, l wire.Lookup, missed []fanout.Member) {
+	ended := time.Now()
+	inDoubt := applyExcuses(s, l, missed, ended)
+	if !slices.ContainsFunc(missed, func(m fanout.Member) bool { return !m.Excused }) {
+		return
+	}
+
+	// A query that has used up its budget still gets one look at the latest states.
+	ctx, cancel := context.WithTimeout(ctx, max(time.Until(deadline), excusePoll))
+	defer cancel()
+
+	err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
+		for _, id := range inDoubt {
+			m.Doubt(now, id)
+		}
+	})
+	for err == nil {
+		if s, err = f.directory.peers.Get(ctx); err != nil {
+			return
+		}
+		inDoubt = applyExcuses(s, l, missed, ended)
+		if len(inDoubt) == 0 || !chans.Sleep(ctx, excusePoll) {
+			return
+		}
+	}
+}
+
+// applyExcuses marks the members that s excuses from a query that has ended at the given time. It returns those that a
+// later snapshot may excuse.
+func applyExcuses(s *overlay.Snapshot, l wire.Lookup, missed []fanout.Member, ended time.Time) (inDoubt []pki.ID) {
+	for i, m := range missed {
+		e, known := s.Get(m.ID)
+		switch {
+		case m.Excused || !known:
+		case excused(e, l, m.Reason):
+			missed[i].Excused = true
+		case mayBeGone(e, m.Reason, ended):
+			inDoubt = append(inDoubt, m.ID)
+		}
+	}
+	return inDoubt
+}
+
+// excused reports whether no answer is due from a member that a query has missed.
+func excused(e overlay.Entry, l wire.Lookup, why fanout.Reason) bool {
+	// With any later reason, the member may have run its handler, because it has newer tags than the view.
+	lacksTags := why <= fanout.Unreachable && !matches(l, e.Contact)
+	return lacksTags || e.State == view.Left || e.State == view.Evicted || e.Standing() && silent(e)
+}
+
+// silent reports whether a member's heartbeats have stopped. For one that cannot be called either, a single missing
+// heartbeat shows that, because the failure detector can take longer than a query.
+func silent(e overlay.Entry) bool {
+	if e.State == view.Alive {
+		heartbeatDue := e.UnreachedAt.Add(e.Period + heartbeatTransit)
+		return e.Unreachable && e.Born.Before(e.UnreachedAt) && time.Now().After(heartbeatDue)
+	}
+	return e.State == view.Late || e.State == view.Dead && !e.Recovered
+}
+
+// mayBeGone reports whether a member that looks alive could not be called, and has produced no heartbeat since.
+func mayBeGone(e overlay.Entry, why fanout.Reason, ended time.Time) bool {
+	notCalled := why == fanout.Unreachable || why == fanout.NotRelayed
+	return notCalled && e.State == view.Alive && e.Born.Before(ended.Add(heartbeatTransit))
+}
