@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -116,6 +117,9 @@ func (n *Node) CheckSender(e Event) error { return n.self.CheckSender(e.sender) 
 // the list as the caller of a service would. If the list refuses it, the node emits a rate-limited
 // "denied" event. After a start or a suspension, it waits for up to 10 s while the node catches up.
 func (n *Node) AuthorizeBroadcast(e Event, allow config.AllowList) error {
+	if err := membership.CheckList(allow); err != nil {
+		return err
+	}
 	return n.queries.AuthorizeSender(context.Background(), e.sender, allow, "broadcast "+e.Broadcast)
 }
 

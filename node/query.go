@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -47,6 +48,9 @@ func (n *Node) SetQueryHandlers(allow map[string]config.AllowList, h fanout.Hand
 // Unless the list allows everyone, the query must also be signed and not repeated, as for
 // [Node.HandleQuery]. A handler can call it more than once, for example after it has waited.
 func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error {
+	if err := membership.CheckList(allow); err != nil {
+		return err
+	}
 	return n.queries.Authorize(ctx, allow)
 }
 

@@ -220,7 +220,9 @@ func TestServicesShareAPort(t *testing.T) {
 		unrelated := &backend{health: health.NewServer()}
 		unrelated.open(p.testNetwork, "127.0.0.1:0")
 		defer unrelated.close()
-		other := p.joinServer(2, p.far, func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at, Allow: config.Allow("*")}} })
+		other := p.joinServer(2, p.far, func(tn *testNode) {
+			tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at, Allow: config.Allow("*")}}
+		})
 		defer other.stop()
 		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Passage{Service: healthName, Address: p.backend.at, Allow: config.Allow("*")})
 		p.far.reload(p.far.cfg)

@@ -200,7 +200,9 @@ func local(tn *testNode) {
 
 // routing configures a node with a route to b.
 func routing(b *backend) func(*testNode) {
-	return func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at, Allow: config.Allow("*")}} }
+	return func(tn *testNode) {
+		tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at, Allow: config.Allow("*")}}
+	}
 }
 
 // forwarding configures a node with a forward to the backend's service.

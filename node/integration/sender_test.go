@@ -151,10 +151,10 @@ func TestReplacedQueryHandlers(t *testing.T) {
 			})
 		}
 		strip := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
-		testutil.NoError(t, setHandler("restart", config.AllowList{}))
+		testutil.NoError(t, setHandler("restart", config.Allow(config.AnyMember)))
 		testutil.NoError(t, setHandler("restart", config.Allow(ops.ID().String())))
 		testutil.NoError(t, web.HandleQuery("taken", node.Allow("*"), whoAsks))
-		if setHandler("taken", config.AllowList{}) == nil {
+		if setHandler("taken", config.Allow(config.AnyMember)) == nil {
 			t.Error("a handler of HandleQuery was replaced")
 		}
 		genuine := ops.signed("restart", time.Now())

@@ -76,6 +76,7 @@ func (n *testNode) serveEcho(e *echo, change ...func(*ServerConfig)) *testNode {
 	for _, f := range change {
 		f(&c)
 	}
+	openServices(&c)
 	server := NewGossipServer(c)
 	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), stubGossipServer{})
 	n.serve(server)

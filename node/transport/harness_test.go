@@ -17,7 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -155,10 +157,22 @@ func (n *testNode) serveGossip(impl gossippb.GossipServer, change ...func(*Serve
 	for _, f := range change {
 		f(&config)
 	}
+	openServices(&config)
 	server := NewGossipServer(config)
 	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), impl)
 	n.serve(server)
 	return n
+}
+
+// openServices lets every member call the application's services in c.
+func openServices(c *ServerConfig) {
+	if c.Calls == nil {
+		c.Calls = inflight.NewTracker(inflight.Config{})
+	}
+	c.Rules = map[string]*inflight.Rule{}
+	for _, name := range c.Services.Names() {
+		c.Rules[name] = c.Calls.NewRule(inflight.Server, name, allow.All)
+	}
 }
 
 // serveRegistration starts a Registration server.

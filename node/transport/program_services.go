@@ -94,7 +94,7 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	for _, service := range s.list {
 		c.rule = config.Rules[service.desc.ServiceName]
 		if c.rule == nil {
-			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.All)
+			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.List{})
 		}
 		server.RegisterService(c.wrap(service), service.impl)
 	}

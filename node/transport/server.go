@@ -75,7 +75,7 @@ type ServerConfig struct {
 	// Routes, if set, passes members' calls on to other programs.
 	Routes Routes
 	// Calls tracks the calls of Services and Routes. Rules holds the rule of each of the Services; one
-	// without a rule allows every member.
+	// without a rule allows no one.
 	Calls *inflight.Tracker
 	Rules map[string]*inflight.Rule
 	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its

@@ -51,6 +51,9 @@ func (q *Queries) Handle(name string, list config.AllowList, h fanout.Handler) e
 func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handler) error {
 	handlers := map[string]fanout.Handler{}
 	for name, list := range lists {
+		if err := membership.CheckList(list); err != nil {
+			return fmt.Errorf("handler for query %q: %w", name, err)
+		}
 		handlers[name] = q.guarded(name, h, func(ctx context.Context) error { return q.Authorize(ctx, list) })
 	}
 	q.mu.Lock()
@@ -59,9 +62,9 @@ func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handle
 		return err
 	}
 	// The guarded handlers enforce the lists. q.restricted only keeps an unsigned copy from hiding a signed query.
-	// A name that is no longer in lists has the zero list, which allows everyone.
 	for _, name := range slices.AppendSeq(q.replaceable, maps.Keys(lists)) {
-		if _, everyone := lists[name].IDs(); everyone {
+		list, kept := lists[name]
+		if _, everyone := list.IDs(); everyone || !kept {
 			q.restricted.Delete(name)
 		} else {
 			q.restricted.Store(name, true)
