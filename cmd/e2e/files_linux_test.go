@@ -48,6 +48,7 @@ var outcomes = map[string][4]outcome{
 	"admissions.db":       {heals, heals, heals, named},
 	"queries":             {heals, heals, heals, named},
 	"seeds":               {heals, heals, heals, named},
+	"tags":                {heals, heals, heals, named},
 	"restored":            {heals, heals, heals, named},
 	"broadcasts.db":       {heals, heals, heals, named},
 	"heard":               {heals, heals, heals, named},
@@ -237,6 +238,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 	a.run("evict", "evicted", "--yes")
 	a.run("cert", "rotate", "--revoke")
 	a.run("roles", "set", "b", "web")
+	a.run("tags", "set", "zone=eu")
 	b.run("seeds", "add", b.ready["gossip"])
 	a.run("broadcast", "job", "blocks")
 	a.run("broadcast", "job", "queued")

@@ -35,7 +35,10 @@ func (q *Queries) awaitNamesakes(ctx context.Context, name string) {
 	if q.Life.Settled.Reached() {
 		return
 	}
-	known, _ := q.candidates(ctx, name) // the caller's own search reports an error
+	known, err := q.candidates(ctx, name)
+	if err != nil {
+		return // the caller's own search reports it
+	}
 	running := slices.ContainsFunc(known, func(c candidate) bool { return c.State == naming.Running })
 	pod := slices.ContainsFunc(known, func(c candidate) bool { return c.Issuer != "" && c.Name == name })
 	mayBeReplaced := pod && !running
