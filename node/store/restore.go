@@ -13,6 +13,8 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/tokens"
@@ -263,16 +265,30 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 // compareNode sets sameNode. For the same node, it returns the target's saved state, and whether that is the intact state
 // of a member. Errors mean that the target is empty or damaged, which is what a restore is for.
 func (r *restore) compareNode() (newer gossip.Saved, intact bool) {
-	identity, err := r.target.Identity()
-	r.sameNode = err == nil && identity.Key() == r.identity.Key()
-	if !r.sameNode || r.target.db == nil || r.interrupted {
+	hasState := r.target.db != nil && !r.interrupted
+	var genesis pki.Genesis
+	var chain pki.Chain
+	if hasState {
+		_ = r.target.view(func(tx *bbolt.Tx) (err error) {
+			genesis, chain, err = membership(tx)
+			return err
+		})
+	}
+	member := !chain.IsZero()
+
+	// The admission chain identifies a node whose identity.key is lost or damaged.
+	owner := chain.Subject()
+	if identity, err := r.target.Identity(); err == nil {
+		owner = identity.Key()
+	}
+	otherNetwork := member && genesis.Network() != r.genesis.Network()
+	r.sameNode = owner == r.identity.Key() && !otherNetwork
+	if !r.sameNode || !hasState {
 		return newer, false
 	}
 
-	genesis, _, member, _ := r.target.Membership()
-	r.sameNode = !member || genesis.Network() == r.genesis.Network()
-	newer, err = r.target.Load()
-	return newer, r.sameNode && member && err == nil
+	newer, err := r.target.Load()
+	return newer, member && err == nil
 }
 
 // validate opens the staged files as a node would, and returns the saved state.

@@ -217,12 +217,15 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 		return err
 	}
 
-	// Another node's identity.key goes first, and the backup's comes last. If the restore is interrupted, a repetition then
-	// never takes a mix of files for the same node's, with changes that it must keep.
-	if !r.sameNode && d.has(IdentityFile) {
+	// A repetition of an interrupted restore knows the same node by its identity.key. In any other case, the old key
+	// therefore goes first and the backup's comes last, so that a mix of files does not pass for changes to be kept.
+	others := slices.DeleteFunc(slices.Clone(added), func(name string) bool { return name == IdentityFile })
+	steps := [][]string{others, {IdentityFile}, {StateFile}}
+	if r.sameNode {
+		steps = [][]string{{IdentityFile}, others, {StateFile}}
+	} else if d.has(IdentityFile) {
 		removed = slices.Concat([]string{IdentityFile}, removed)
 	}
-	added = slices.DeleteFunc(slices.Clone(added), func(name string) bool { return name == IdentityFile })
 
 	for _, name := range removed {
 		if err := d.step("remove %s", name); err != nil {
@@ -234,7 +237,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 	}
 
 	// state.db comes last, after a sync, because it makes the directory usable again.
-	for _, names := range [][]string{added, {IdentityFile}, {StateFile}} {
+	for _, names := range steps {
 		for _, name := range names {
 			if err := d.moveIntoPlace(filepath.Join(staging, name), name, true); err != nil {
 				return err

@@ -308,10 +308,11 @@ func TestRestoreUndoesNoLocalChange(t *testing.T) {
 	archive := backupOf(t, d, BackupOptions{})
 	testutil.NoError(t, d.Save(gossip.Save{Services: []string{"new:1"}, ServicesChanged: true}))
 	testutil.NoError(t, errors.Join(d.root.Remove(FounderFile), d.root.WriteFile(ConfigFile, []byte("# later\n"), 0o600), d.Close()))
+	_, otherNode := stoppedNode(t)
 	withoutIdentity := copyTree(t, d.Path())
 	testutil.NoError(t, os.Remove(filepath.Join(withoutIdentity, IdentityFile)))
 
-	for path, same := range map[string]bool{d.Path(): true, withoutIdentity: false, t.TempDir(): false} {
+	for path, same := range map[string]bool{d.Path(): true, withoutIdentity: true, otherNode: false, t.TempDir(): false} {
 		r := testutil.Must(Restore(t.Context(), path, bytes.NewReader(archive), now, RestoreOptions{Replace: true, ConfigIntact: true}))
 		restored := openDir(t, path)
 		kept := map[string]bool{
