@@ -91,13 +91,18 @@ func (m *retirementModel) note(format string, args ...any) {
 	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
-// shuffle lets each server that is not retired run or not, with equal chances. Servers stop before others start, so that
-// they cannot hand over their records.
+// shuffle chooses the servers that run: either at random, or those that did not, and so have missed the latest removals.
+// Servers stop before others start, so that they cannot hand over their records.
 func (m *retirementModel) shuffle() {
 	var starting []*modelServer
+	swap := m.random.IntN(2) == 0
 	for _, s := range m.servers {
-		wanted := !s.retired && m.random.IntN(2) == 0
+		wanted := m.random.IntN(2) == 0
+		if swap {
+			wanted = !s.runs()
+		}
 		switch {
+		case s.retired:
 		case wanted && !s.runs():
 			starting = append(starting, s)
 		case wanted || !s.runs():
