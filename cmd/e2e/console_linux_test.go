@@ -123,7 +123,7 @@ const (
 func TestConsoleEvictsAndVouches(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	n := startConsoleNetwork(t, "bravo<root", "child<bravo", "delta<root")
+	n := startConsoleNetwork(t, "bravo<root", "child<bravo", "delta<root", "echo<root") // echo confirms the eviction
 
 	// child cannot evict bravo, through which it joined.
 	child := n.openConsole("child", "--allow-actions")

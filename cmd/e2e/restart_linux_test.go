@@ -348,6 +348,12 @@ func TestRestartChecksAccessAgain(t *testing.T) {
 				p, founder := startRestartPair(t)
 				founder.run("roles", "set", "near", "app")
 				p.far.run("route", "add", "lines", "--replace", "--allow", "role:app")
+				if name == "evict" && victim == "far" { // no other server could confirm the eviction
+					witness := newSite(t, "witness")
+					witness.join(founder)
+					witness.start()
+					founder.run("wait", "--for", "peer:witness=alive")
+				}
 				p.awaitPath()
 				ends := p.open()
 
