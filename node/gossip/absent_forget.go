@@ -18,7 +18,7 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	inView := e != nil && e.State != view.Unheard
 	expected := len(am.table.Expected(func(other pki.ID) bool { return other == id })) > 0
 	unstarted := slices.ContainsFunc(am.unstarted(now), func(r admissions.Record) bool { return r.Chain.Subject().ID() == id })
-	missing := absence.Silent || expected || unstarted
+	missing := absence.Silent || expected || unstarted || am.unaccounted(now, id)
 	switch {
 	case id == am.id:
 		return false, fmt.Errorf("%s is running", am.cfg.Name)
@@ -53,4 +53,15 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 
 	am.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", formerState, sender.Short())
 	return true, nil
+}
+
+// unaccounted reports whether the view is not whole, and a permanent server is known but has no recorded absence. A
+// retirement waits for such a server, so it must be possible to forget it.
+func (am *absentMembers) unaccounted(now time.Time, id pki.ID) bool {
+	if am.host.Whole(now) || am.table.Absence(id) != (admissions.Absence{}) {
+		return false
+	}
+	return slices.ContainsFunc(am.table.All().Records, func(r admissions.Record) bool {
+		return r.Chain.Subject().ID() == id && r.Chain.Mode() == pki.Server && !r.Standing()
+	})
 }

@@ -8,9 +8,12 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -203,6 +206,19 @@ func (tn *testNode) quietly(f func(now time.Time, m *gossip.Machine)) {
 	}))
 }
 
+// removeQuietly evicts one member and takes the roles of another, without informing any peer. It returns the records.
+func (tn *testNode) removeQuietly(evicted, demoted pki.Chain) (removals gossip.Records) {
+	key, network := tn.parts.Self.Identity, tn.genesis().Network()
+	tn.quietly(func(now time.Time, m *gossip.Machine) {
+		eviction := pki.Ruling{Sealer: key.Key(), Node: evicted.Subject().ID(), Out: true, Version: pki.Ruling{}.Next(now)}
+		grant := pki.Grant{Signer: key.Key(), Chain: demoted.Hash(), Version: eviction.Version}
+		testutil.NoError(tn.nw.t, m.Rule(now, testutil.Must(eviction.Seal(key, network))))
+		testutil.NoError(tn.nw.t, m.SignGrants(now, grant))
+		removals = m.Stored([]pki.Ruling{eviction}, []pki.Grant{grant})
+	})
+	return removals
+}
+
 // A retirement keeps the removals that gossip has not brought yet, whether their signer holds them or another server.
 func TestRetirementFetchesRemovals(t *testing.T) {
 	for _, signerRuns := range []bool{true, false} {
@@ -215,15 +231,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 				evicted, demoted, signerID := signer.admitLaptop(3), signer.admitLaptop(4), signer.ID()
 				nw.settle()
 
-				var removals gossip.Records
-				signer.quietly(func(now time.Time, m *gossip.Machine) {
-					key := signer.parts.Self.Identity
-					eviction := pki.Ruling{Sealer: key.Key(), Node: evicted.Subject().ID(), Out: true, Version: pki.Ruling{}.Next(now)}
-					grant := pki.Grant{Signer: key.Key(), Chain: demoted.Hash(), Version: eviction.Version}
-					testutil.NoError(t, m.Rule(now, testutil.Must(eviction.Seal(key, signer.parts.Self.Member().Genesis.Network()))))
-					testutil.NoError(t, m.SignGrants(now, grant))
-					removals = m.Stored([]pki.Ruling{eviction}, []pki.Grant{grant})
-				})
+				removals := signer.removeQuietly(evicted, demoted)
 				if !signerRuns {
 					signer.crash()
 					db.quietly(func(now time.Time, m *gossip.Machine) {
@@ -241,4 +249,46 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 			})
 		})
 	}
+}
+
+// In a network that is larger than the view, a retirement also needs the servers that its node has never seen run. It
+// fetches their removals, and waits for those that are absent and not forgotten.
+func TestRetirementBeyondTheView(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		const viewSize = 8
+		smallView := func(tn *testNode) { tn.cfg.View.Size = viewSize }
+		root := nw.startFounder(smallView)
+		var servers []*testNode
+		for i := range viewSize + 3 {
+			servers = append(servers, nw.joinServer(1+i, root, smallView))
+		}
+		nw.advance(20 * time.Second)
+		outside := lists.Filter(servers, func(tn *testNode) bool { return root.peer(tn.ID()) == nil })
+		running, lost, absent := outside[0], outside[1], outside[2]
+		evicted := nw.joinClient(100, running).parts.Self.Member().Chain()
+		demoted := nw.joinClient(101, running).parts.Self.Member().Chain()
+		kept := nw.joinClient(102, lost).parts.Self.Member().Chain()
+		testutil.NoError(t, root.parts.Loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
+			m.RecordAdmissions(now, []admissions.Record{{Chain: kept}}) // a retirement that keeps nothing needs no server
+		}))
+		nw.settle()
+
+		// With views this small, a lookup sometimes misses the target. The retirement must then fail.
+		running.removeQuietly(evicted, demoted)
+		err := operatorAt{testNode: root}.retire(running.ID())
+		if _, denied := root.parts.Self.Trust().Rulings.Judge(evicted); denied == nil && !errors.Is(err, node.ErrUnreachable) {
+			t.Errorf("the retirement has undone an eviction, and returned %v", err)
+		}
+
+		lostID, absentID := lost.ID(), absent.ID()
+		stopAll([]*testNode{lost, absent})
+		nw.advance(30 * time.Second)
+		if err := (operatorAt{testNode: root}).retire(lostID); !errors.Is(err, node.ErrUnreachable) {
+			t.Errorf("got %v while a server is absent, want ErrUnreachable", err)
+		}
+		if got := root.forget(absentID); got.Forgot == 0 {
+			t.Errorf("no node has forgotten the absent server: %+v", got)
+		}
+	})
 }

@@ -20,7 +20,7 @@ type server struct {
 	access.Member
 	answers  bool         // it is running, and the lookup of admissions did not miss it
 	active   bool         // this node gossips with it, so there is a connection
-	expected bool         // a node has seen it run, and was not asked to forget it
+	expected bool         // its admission records show that it has not been forgotten
 	paths    []string     // empty if the machine knows none
 	record   pki.Envelope // its member record, if one is known
 }
@@ -37,16 +37,21 @@ func (e *Evictor) otherServers(ctx context.Context, found lookup.Admissions) ([]
 		for _, m := range found.Missed {
 			missed[m.ID] = true
 		}
-		expected, latest := summarize(facts.Admissions)
+		histories := historiesOf(facts.Admissions)
+		whole := machine.Whole(now)
 
 		for _, m := range access.New(facts).List() {
 			isMember := m.State == access.Running || m.State == access.Absent
 			if !isMember || m.Mode != pki.Server || m.ID == e.Self.ID() {
 				continue
 			}
+
+			// In a network that is larger than the view, a server can run without being seen by any node that reports it.
+			h := histories[m.ID]
+			expected := h.expected || !whole && !h.dismissed
 			s := server{
 				Member: m, answers: m.State == access.Running && !missed[m.ID], active: machine.Active(m.ID),
-				expected: expected[m.ID], paths: machine.Addresses(m.ID), record: latest[m.ID].Signed,
+				expected: expected, paths: machine.Addresses(m.ID), record: h.latest.Signed,
 			}
 			if s.answers || s.permanent() {
 				servers = append(servers, s)
@@ -56,18 +61,26 @@ func (e *Evictor) otherServers(ctx context.Context, found lookup.Admissions) ([]
 	return servers, err
 }
 
-// summarize returns the members that any of the records expects, and the most recent record of each that is signed.
-func summarize(list []admissions.Record) (expected map[pki.ID]bool, latest map[pki.ID]admissions.Record) {
-	expected = map[pki.ID]bool{}
-	latest = map[pki.ID]admissions.Record{}
+// A history sums up the admission records that several nodes have of one member.
+type history struct {
+	expected  bool              // a node has seen it run, and was not asked to forget it
+	dismissed bool              // a node has forgotten it, or has seen it leave
+	latest    admissions.Record // of those that are signed
+}
+
+func historiesOf(list []admissions.Record) map[pki.ID]history {
+	histories := map[pki.ID]history{}
 	for _, r := range list {
 		id := r.Chain.Subject().ID()
-		expected[id] = expected[id] || r.Expected
-		if r.Name != "" && r.Seen >= latest[id].Seen {
-			latest[id] = r
+		h := histories[id]
+		h.expected = h.expected || r.Expected
+		h.dismissed = h.dismissed || r.Absence.Since != 0 && !r.Absence.Silent
+		if r.Name != "" && r.Seen >= h.latest.Seen {
+			h.latest = r
 		}
+		histories[id] = h
 	}
-	return expected, latest
+	return histories
 }
 
 // withoutForgotten returns the servers that are running, or that some node still counts as absent. Those are the ones
