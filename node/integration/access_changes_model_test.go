@@ -98,11 +98,12 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 	}
 }
 
-// changeRoles runs a request to change roles on operator, and adds its result to the trace.
+// changeRoles runs a request to change roles on operator, and adds its result to the trace. The faults can leave
+// no server to confirm a removal, which must apply all the same.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
 	done, err := operator.parts.Admin.ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
-	return err
+	return unlessApplied(err)
 }
 
 // setRole has operator grant or remove the role of x, and records that intent.
@@ -123,7 +124,7 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 func (m *removalModel) rule(req gossip.RuleRequest) report.Ruled {
 	done, err := m.first.parts.Admin.Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
-	testutil.NoError(m.t, err)
+	testutil.NoError(m.t, unlessApplied(err))
 	return done
 }
 

@@ -363,6 +363,7 @@ func (m *accessModel) change(target *modelMember) {
 		done, err = rule(context.Background(), report.RuleRequest{RuleRequest: req})
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
+	err = unlessApplied(err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, node.ErrUnreachable) && !m.isFull(err) {
 		m.t.Errorf("evicting or vouching for %s: %v", target.name, err)
 	}

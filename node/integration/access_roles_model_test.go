@@ -94,6 +94,7 @@ func (m *accessModel) changeRoles() {
 	heldBefore := m.holds(target)
 	done, err := m.at(operator).changeRoles(req)
 	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
+	err = unlessApplied(err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !m.isFull(err) {
 		m.t.Errorf("changing the roles of %s: %v", target.name, err)
 	}

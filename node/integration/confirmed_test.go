@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,13 +47,24 @@ func (o operatorAt) retire(id pki.ID) error {
 	return err
 }
 
-// expectUnconfirmed checks that err reports a removal that applies, but that no other server has confirmed.
+// isUnconfirmed reports whether err is that of a removal that applies, but that no other server has confirmed.
+func isUnconfirmed(err error) bool {
+	return errors.Is(err, node.ErrUnreachable) && strings.Contains(err.Error(), "no other server has confirmed it")
+}
+
 func expectUnconfirmed(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, node.ErrUnreachable) {
-		t.Fatalf("got %v, want ErrUnreachable", err)
+	if !isUnconfirmed(err) {
+		t.Fatalf("got %v, want ErrUnreachable for lack of a confirmation", err)
 	}
-	expectErrorContains(t, err, "no other server has confirmed it")
+}
+
+// unlessApplied returns err, or nil if the removal applies and only lacks a confirmation.
+func unlessApplied(err error) error {
+	if isUnconfirmed(err) {
+		return nil
+	}
+	return err
 }
 
 // Every kind of removal fails while the only other server is stopped, also if it is repeated, and succeeds once that
