@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
@@ -140,6 +141,19 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 		found.Records = append(found.Records, earlier...)
 	}
 	return found, nil
+}
+
+// withinScope returns the records whose chains have one of the subjects in scope.
+func withinScope(list []admissions.Record, scope []uint64) []admissions.Record {
+	return lists.Filter(list, func(r admissions.Record) bool { return admissions.Contains(r.Chain, scope) })
+}
+
+// warnOfGap returns a warning if some members could not be asked for their admissions, and otherwise nil.
+func warnOfGap(found lookup.Admissions) []string {
+	if found.Gap == "" {
+		return nil
+	}
+	return []string{"the list of affected members may be incomplete: " + found.Gap}
 }
 
 // errCannotKeep is the error for a request that would drop members because they did not answer.
