@@ -207,7 +207,7 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{withoutAnswers(matchingReply("dead")), "web2 is dead or stopped\n", cli.ExitUnreachable, cli.ExitUnreachable},
 		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitUnreachable, cli.ExitUnreachable},
 		{excused(matchingReply("dead", "late")), "1 of 3 matching members answered", 0, cli.ExitUnreachable},
-		{excused(withoutAnswers(matchingReply("dead"))), "web2 is dead or stopped\n", cli.ExitNobody, cli.ExitUnreachable},
+		{excused(withoutAnswers(matchingReply("dead"))), "no node answered", cli.ExitNobody, cli.ExitUnreachable},
 		{inexhaustiveFailure, "2 of at least 2 matching members answered, 1 with an error, but this node", cli.ExitFailed, cli.ExitUnreachable},
 		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
 	} {
@@ -222,6 +222,15 @@ func TestQueryRequireAnswers(t *testing.T) {
 			t.Errorf("want %q with --require-answers: exit %d, %v, %s%s", c.message, got.code, err, got.out, got.err)
 		}
 	}
+}
+
+// The error names the dead members that fail a query apart from those that do not, so that the user knows whom to forget.
+func TestQueryNamesExcusedMembersApart(t *testing.T) {
+	reply := matchingReply("dead", "dead")
+	reply.GetMatching().GetUnanswered()[0].Excused = true
+	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: reply})
+	clitest.WantContains(t, run(t, "", nil, "query", "--dir", f.Dir).err, "web3 is dead or stopped; web2 is gone and not required")
+	clitest.WantContains(t, run(t, "", nil, "query", "--require-answers", "--dir", f.Dir).err, "web2, web3 are dead or stopped")
 }
 
 // An empty query name, as from an unset shell variable, is a usage error. Otherwise it would look as if every member had

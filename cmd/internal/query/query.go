@@ -165,6 +165,11 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		return err
 	}
 
+	if o.requireAnswers { // which excuses no one
+		for i := range v.Unanswered {
+			v.Unanswered[i].Excused = false
+		}
+	}
 	if o.links {
 		buildGraph(&v)
 	}

@@ -100,6 +100,9 @@ func describeCount(v api.QueryView) string {
 	return cli.Count(v.Answered(), "answer")
 }
 
+// gone is the reason for the stopped members that do not fail the query. The summary names them apart from those that do.
+const gone = "gone"
+
 // reasonFormats holds the singular and the plural format for each reason why members did not answer.
 var reasonFormats = map[string][2]string{
 	fanout.NoHandler.String():     {"%s has no handler", "%s have no handler"},
@@ -107,6 +110,7 @@ var reasonFormats = map[string][2]string{
 	fanout.Refused.String():       {"%s refused the query", "%s refused the query"},
 	fanout.Timeout.String():       {"%s timed out", "%s timed out"},
 	fanout.Dead.String():          {"%s is dead or stopped", "%s are dead or stopped"},
+	gone:                          {"%s is gone and not required", "%s are gone and not required"},
 	fanout.Unreachable.String():   {"%s is unreachable", "%s are unreachable"},
 }
 
@@ -114,7 +118,11 @@ var reasonFormats = map[string][2]string{
 func describeUnanswered(v api.QueryView) (clauses []string) {
 	names := map[string][]string{}
 	for _, m := range v.Unanswered {
-		names[m.Reason] = append(names[m.Reason], m.Name)
+		reason := m.Reason
+		if m.Excused && reason == fanout.Dead.String() {
+			reason = gone
+		}
+		names[reason] = append(names[reason], m.Name)
 	}
 	for _, reason := range cli.KeysOf(names) {
 		list := cli.ListFirst(names[reason])

@@ -78,9 +78,7 @@ func wasMissed(m api.MemberView) bool {
 // failureHint returns the hint for a query that has failed although some members answered, or "".
 func failureHint(v api.QueryView, requireAnswers bool) string {
 	failedBy := func(reason fanout.Reason) bool {
-		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool {
-			return m.Reason == reason.String() && (requireAnswers || !m.Excused)
-		})
+		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() && !m.Excused })
 	}
 	uncounted := requireAnswers && v.MatchingCount == nil && v.Coverage == api.Complete
 	switch {
