@@ -37,6 +37,10 @@ type Config struct {
 
 	// Authenticator signs queries and checks their senders. If it is nil, the node does neither.
 	Authenticator Authenticator
+
+	// AwaitLeave blocks until a peer is known to have left or ctx is done, and reports whether it has left. If it is
+	// nil, the node excuses no peer for leaving.
+	AwaitLeave func(ctx context.Context, id pki.ID) bool
 }
 
 // Tagged supplies a node's current tags, which determine whether the node answers a query with a

@@ -63,6 +63,9 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 	return m.absent.forget(now, id, sender, mode)
 }
 
+// Absence returns why a member is not running, even if the view has dropped it.
+func (m *Machine) Absence(id pki.ID) admissions.Absence { return m.absent.table.Absence(id) }
+
 // Lost returns the members that are missing or went silent within Settings.DeadKeep, but that the view
 // does not list, because of a restart or their age. A member can occur more than once.
 func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }

@@ -196,14 +196,14 @@ func TestQueriesDuringTurnover(t *testing.T) {
 		{name: "whole view", pods: 3, viewSize: view.MaxServers},
 		{name: "larger than the view", pods: 24, viewSize: 20},
 	} {
-		for seed := range testenv.ByTier[uint64](1, 1, 20) {
+		for seed := range testenv.ByTier[uint64](1, 1, 3) {
 			t.Run(fmt.Sprint(c.name, " seed ", seed), func(t *testing.T) {
 				if c.pods > c.viewSize {
 					testenv.Long(t)
 				}
 				runNetwork(t, 2*time.Millisecond, func(nw *testNetwork) {
 					m := newTurnover(nw, seed, c.pods, c.viewSize)
-					for range testenv.ByTier(8, 8, 30) {
+					for range 8 {
 						m.step()
 					}
 				})

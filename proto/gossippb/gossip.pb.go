@@ -4205,8 +4205,8 @@ type QueryMember struct {
 	// 0 if the member was reached. Otherwise, 1 (not relayed), 2 (lost), 3 (late), 4 (unreachable), 5
 	// (timeout), 6 (too large) or 7 (busy). Codes 8 to 10 are reserved.
 	Missed uint32 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Set if no answer is due from this missed member: it lacks a tag of the query, or it joined with a
-	// standing token and is late or unreachable.
+	// Set if no answer is due from this missed member: it lacks a tag of the query, has just left, or
+	// joined with a standing token and is late or unreachable.
 	Excused       bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

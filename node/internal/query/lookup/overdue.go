@@ -77,8 +77,14 @@ func deadServers(s *overlay.Snapshot, l wire.Lookup) map[pki.ID]fanout.Member {
 // for the failure detector, at most until the deadline. A member that is still in doubt then is not excused.
 func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snapshot, l wire.Lookup, missed []fanout.Member) {
 	ended := time.Now()
-	inDoubt := applyExcuses(s, l, missed, ended)
-	if !slices.ContainsFunc(missed, func(m fanout.Member) bool { return !m.Excused }) {
+	entries := map[pki.ID]overlay.Entry{} // of the missed members, as last known
+	for _, m := range missed {
+		if e, known := s.Get(m.ID); known && !m.Excused {
+			entries[m.ID] = e
+		}
+	}
+	inDoubt := applyExcuses(entries, l, missed, ended)
+	if len(entries) == 0 {
 		return
 	}
 
@@ -91,26 +97,43 @@ func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snap
 			m.Doubt(now, id)
 		}
 	})
-	for err == nil {
-		if s, err = f.directory.peers.Get(ctx); err != nil {
-			return
-		}
-		inDoubt = applyExcuses(s, l, missed, ended)
+	for err == nil && f.refresh(ctx, entries) == nil {
+		inDoubt = applyExcuses(entries, l, missed, ended)
 		if len(inDoubt) == 0 || !chans.Sleep(ctx, excusePoll) {
 			return
 		}
 	}
 }
 
-// applyExcuses marks the members that s excuses from a query that has ended at the given time. It returns those that a
-// later snapshot may excuse.
-func applyExcuses(s *overlay.Snapshot, l wire.Lookup, missed []fanout.Member, ended time.Time) (inDoubt []pki.ID) {
+// refresh updates the entries. A full view drops a member as soon as it has left or died, but the record of admissions
+// still shows a leave.
+func (f *Finder) refresh(ctx context.Context, entries map[pki.ID]overlay.Entry) error {
+	return f.loop(ctx, func(now time.Time, m *gossip.Machine) {
+		for id, e := range entries {
+			switch held := m.Held(id); {
+			case held != nil:
+				e = overlay.EntryOf(now, held)
+			case m.Absence(id).Left():
+				e.State = view.Left
+			case !e.Unreachable: // no more heartbeats will arrive, so it turns silent unless it has left
+				e.Unreachable = true
+				e.UnreachedAt = now
+			}
+			entries[id] = e
+		}
+	})
+}
+
+// applyExcuses marks the members that their entries excuse from a query that has ended at the given time, and deletes those
+// entries. It returns the members that may still be excused later.
+func applyExcuses(entries map[pki.ID]overlay.Entry, l wire.Lookup, missed []fanout.Member, ended time.Time) (inDoubt []pki.ID) {
 	for i, m := range missed {
-		e, known := s.Get(m.ID)
+		e, known := entries[m.ID]
 		switch {
-		case m.Excused || !known:
+		case !known:
 		case excused(e, l, m.Reason):
 			missed[i].Excused = true
+			delete(entries, m.ID)
 		case mayBeGone(e, m.Reason, ended):
 			inDoubt = append(inDoubt, m.ID)
 		}

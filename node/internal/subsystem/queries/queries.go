@@ -89,7 +89,7 @@ func New(cfg Config) (*Queries, error) {
 	directory.Examine = q.Examine
 	q.Engine = fanout.New(fanout.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
-		Authenticator: q,
+		Authenticator: q, AwaitLeave: q.awaitLeave,
 	})
 	q.finder = lookup.NewFinder(directory, q.Engine, q.Self.DoWithOrder)
 	return q, q.Engine.Handle(fanout.Forget, q.answerForget)

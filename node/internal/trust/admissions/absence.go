@@ -42,6 +42,9 @@ var Inquiry = Absence{Since: 1}
 // Known reports whether a says why the member is not running.
 func (a Absence) Known() bool { return a.Since > Inquiry.Since }
 
+// Left reports whether the member has left gracefully or was forgotten.
+func (a Absence) Left() bool { return a.Known() && !a.Died() }
+
 // Died reports whether the member went silent, and has not been forgotten since.
 func (a Absence) Died() bool { return a.Silent || a.Dismissed }
 
