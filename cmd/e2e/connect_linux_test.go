@@ -93,11 +93,13 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	near.connectOnce("s nobody", nil, 5, "", "no peer matches")
 	near.connectOnce("s role:db", nil, 5, "", "role:db")
 	near.connectOnce("s near", nil, 2, "", "the local node")
-	near.connectOnce("a.B", nil, 1, "", "over gRPC")
+	near.connectOnce("s", nil, 2, "", "missing argument PEER")
+	near.connectOnce("a.B far", nil, 1, "", "over gRPC")
 
 	// With the role, sessions open, and the exit code shows how the backend ended them.
 	far.run("roles", "set", "near", "app")
 	large := strings.Repeat("x", 1<<20)
+	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "far")
 	near.connectOnce("s", strings.NewReader("echo\n"+large), 0, large+"bye", "connected to far")
 	near.connectOnce("s far", strings.NewReader("reset\n"), 1, "", "reset")
 	near.connectOnce("s far", strings.NewReader("close\n"), 0, "closed", "")
@@ -130,7 +132,7 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	// If the command names no peer, the allow lists of the service's forwards apply. A new list that excludes far ends the
 	// open session, and prevents new ones.
 	c = near.connectOpen(t, "s")
-	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db", "--source", "127.0.0.5")
+	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db", "--source", "127.0.0.5", "--replace")
 	wantExit(t, "a new list", c, 4)
 	near.connectOnce("s", nil, 4, "", "excluded")
 

@@ -133,7 +133,7 @@ func TestForwardBetweenPrograms(t *testing.T) {
 	if got := near.run("forward", "list", "-o", "wide"); !strings.Contains(got, "grpc/connection") {
 		t.Errorf("forward list does not show grpc/connection: %s", got)
 	}
-	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`?balance=connection"`) {
+	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`?allow=*&balance=connection"`) {
 		t.Errorf("config view does not show the route with balance=connection: %s", got)
 	}
 }

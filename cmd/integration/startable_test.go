@@ -151,11 +151,11 @@ func (d configGenerator) generators() map[string]func() string {
 		"forward": func() string {
 			shared := d.listen("127.0.0.1", "localhost")
 			return d.pick("pg-1="+shared+"?protocol=tcp&allow=*", list(config.MaxForwards, func(i int) string {
-				return fmt.Sprintf("pkg.S%d%s=%s%s", i, d.pick("", "?zone=eu"), shared, d.pick("", "?wait=true", "?pick=order"))
+				return fmt.Sprintf("pkg.S%d%s=%s?allow=*%s", i, d.pick("", "?zone=eu"), shared, d.pick("", "&wait=true", "&pick=order"))
 			})())
 		},
 		"on": list(config.MaxHandlers, func(i int) string {
-			return d.pick("dead", "member-join", "user:a", fmt.Sprint("query:Q", i)) + "=" + filepath.Join(os.TempDir(), "missing", fmt.Sprint(i))
+			return d.pick("dead", "member-join", "user:a", fmt.Sprint("query:Q", i)) + "=" + filepath.Join(os.TempDir(), "missing", fmt.Sprint(i)) + "?allow=*"
 		}),
 	}
 }

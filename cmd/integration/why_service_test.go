@@ -72,7 +72,7 @@ func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 		case "caller":
 			cfg.Forwards = []config.Passage{
 				tcp("works", anyPort, everyone), tcp("denies", anyPort, everyone), tcp("untrusted", anyPort, someoneElse), tcp("stopped", anyPort, everyone),
-				{Service: "mismatch", Address: anyPort}, tcp("missing", anyPort, everyone), tcp("relayed", anyPort, everyone),
+				{Service: "mismatch", Address: anyPort, Allow: everyone}, tcp("missing", anyPort, everyone), tcp("relayed", anyPort, everyone),
 			}
 		}
 	})

@@ -67,7 +67,7 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 	}{
 		{[]config.Handler{on("query:a", "/a", id)}, []config.Handler{on("query:a", "/b", id)},
 			"[" + id + " gains access to the handler for query:a (/b)]"},
-		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}, }},
+		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}}},
 			"[every member that is not in the list gains access to the handler for dead (/a)]"},
 		{[]config.Handler{on("dead", "/a", id+"@2026-01-02T15:04:05Z")}, []config.Handler{on("dead", "/a", id)},
 			"[" + id + ", as an evicted ID that has joined again, loses access to the handler for dead (/a)]"},
