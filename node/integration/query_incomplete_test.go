@@ -138,6 +138,21 @@ func TestQueryAfterDowntime(t *testing.T) {
 	})
 }
 
+// After a power cut, no server has seen the missing one die. A new client still learns that its answer is due.
+func TestQueryAfterPowerCut(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		nw.settle()
+		nodes[0].stop()
+		nodes[1].kill()
+		nodes[0].start()
+
+		client := nw.joinClient(2, nodes[0])
+		nw.settle()
+		client.wantUnexcused(node.Query{}, "n1 (dead)")
+	})
+}
+
 // A pod that cannot be called fails the query for as long as its heartbeats show that it runs.
 func TestQueryReportsUnreachablePod(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {

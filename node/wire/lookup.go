@@ -129,12 +129,13 @@ type Record struct {
 	// and has only the ID, name, mode, sequence, addresses, gRPC services, tags and release.
 	*view.Contact
 
-	State   view.State
-	Stalled bool          // a dead member still responded
-	Age     time.Duration // of the latest heartbeat
-	Own     bool          // the member itself reported this
-	Depth   int           // length of the admission chain
-	Died    bool          // it is a permanent server, and is known to have died instead of leaving
+	State    view.State
+	Stalled  bool          // a dead member still responded
+	Age      time.Duration // of the latest heartbeat
+	Own      bool          // the member itself reported this
+	Depth    int           // length of the admission chain
+	Died     bool          // it is a permanent server, and has died instead of leaving
+	Presumed bool          // nobody has seen it die or leave, so Died is a presumption
 
 	Diagnosis *Diagnosis // nil unless Own is set, the lookup asked for it and the member supports that
 }
@@ -150,7 +151,8 @@ func ExpectedRecord(a admissions.Record) Record {
 	_ = proto.Unmarshal(a.Signed.Payload, &pb) // it was validated before it was stored
 	r := LostRecord(a.Chain.Subject().ID(), a.Name)
 	r.State, r.Tags = view.Left, pb.GetTags()
-	r.Died = a.Absence.Died()
+	r.Died = !a.Absence.Left()
+	r.Presumed = !a.Absence.Known()
 	return r
 }
 
@@ -162,7 +164,7 @@ func (r Record) Lost() bool { return r.Sequence == 0 }
 // signed member record, and otherwise only an unsigned summary of it.
 func EncodeRecord(r Record, signed bool) []byte {
 	pb := &gossippb.LookupRecord{
-		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own, Died: r.Died,
+		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own, Died: r.Died, Presumed: r.Presumed,
 		AgeMs: uint64(max(0, r.Age.Milliseconds())), Depth: uint32(r.Depth), //nolint:gosec // at most pki.MaxDepth
 	}
 	pb.Diagnosis = encodeDiagnosis(r.Diagnosis)
@@ -191,7 +193,8 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 		return r, fmt.Errorf("unknown state %d", pb.GetState())
 	}
 	r = Record{
-		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), Died: pb.GetDied(), //nolint:gosec // checked above
+		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), //nolint:gosec // checked above
+		Died: pb.GetDied(), Presumed: pb.GetPresumed(),
 		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond,
 		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
 	}

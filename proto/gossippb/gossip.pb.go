@@ -4651,9 +4651,11 @@ type LookupRecord struct {
 	Depth uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
 	// Read only if `own` is set.
 	Diagnosis *Diagnosis `protobuf:"bytes,8,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
-	// Set if the member is a server without a standing token, and the answering node knows that it died
-	// instead of leaving.
-	Died          bool `protobuf:"varint,9,opt,name=died,proto3" json:"died,omitempty"`
+	// Set if the member is a server without a standing token that has died instead of leaving.
+	Died bool `protobuf:"varint,9,opt,name=died,proto3" json:"died,omitempty"`
+	// Set with died if the answering node only presumes that, because the member vanished while the node was stopped.
+	// Among records with the same sequence number and state, any other record replaces this one.
+	Presumed      bool `protobuf:"varint,10,opt,name=presumed,proto3" json:"presumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4747,6 +4749,13 @@ func (x *LookupRecord) GetDiagnosis() *Diagnosis {
 func (x *LookupRecord) GetDied() bool {
 	if x != nil {
 		return x.Died
+	}
+	return false
+}
+
+func (x *LookupRecord) GetPresumed() bool {
+	if x != nil {
+		return x.Presumed
 	}
 	return false
 }
@@ -5282,7 +5291,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\tdismissed\x18\r \x01(\bR\tdismissed\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xae\x02\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xca\x02\n" +
 	"\fLookupRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x120\n" +
 	"\asummary\x18\x02 \x01(\v2\x16.g2g.gossip.v1.ContactR\asummary\x12\x14\n" +
@@ -5292,7 +5301,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x03own\x18\x06 \x01(\bR\x03own\x12\x14\n" +
 	"\x05depth\x18\a \x01(\rR\x05depth\x126\n" +
 	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\x12\x12\n" +
-	"\x04died\x18\t \x01(\bR\x04died\"\x8e\x01\n" +
+	"\x04died\x18\t \x01(\bR\x04died\x12\x1a\n" +
+	"\bpresumed\x18\n" +
+	" \x01(\bR\bpresumed\"\x8e\x01\n" +
 	"\tDiagnosis\x12\x1a\n" +
 	"\bfindings\x18\x01 \x03(\tR\bfindings\x12/\n" +
 	"\x13certificate_overdue\x18\x02 \x01(\bR\x12certificateOverdue\x12\x17\n" +

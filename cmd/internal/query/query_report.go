@@ -119,7 +119,7 @@ func describeUnanswered(v api.QueryView) (clauses []string) {
 	names := map[string][]string{}
 	for _, m := range v.Unanswered {
 		reason := m.Reason
-		if m.Excused && reason == fanout.Dead.String() {
+		if m.Excused && wasMissed(m) {
 			reason = gone
 		}
 		names[reason] = append(names[reason], m.Name)

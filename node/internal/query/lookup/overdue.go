@@ -58,16 +58,6 @@ func deadServers(s *overlay.Snapshot, l wire.Lookup) map[pki.ID]fanout.Member {
 			dead[r.ID] = fanout.Member{ID: r.ID, Name: r.Name, Reason: fanout.Dead}
 		}
 	}
-
-	// A server that vanished while this node was stopped may have died, unless a peer has said otherwise.
-	for _, a := range s.Expected {
-		if a.Absence.Known() {
-			continue
-		}
-		if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
-			dead[r.ID] = fanout.Member{ID: r.ID, Name: r.Name, Reason: fanout.Dead}
-		}
-	}
 	return dead
 }
 
