@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -140,5 +141,25 @@ func TestReplacedPodKeepsItsName(t *testing.T) {
 
 		outsider := startPod(issuer.roleToken("web", time.Hour))
 		caller.expectAmbiguous("of a pod with another role", outsider.ID().String())
+	})
+}
+
+// The replacement of a pod whose machine has vanished starts before the verdict on that pod. A dial waits for the verdict.
+func TestDialWaitsForTheVerdictOnAReplacedPod(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		links := newLossyLinks(0)
+		issuer := nw.startFounder(links.attach)
+		token := issuer.roleToken("db", time.Hour).Reveal()
+		old := nw.joinManyWithToken(1, 1, token, issuer, namedDB, links.attach)[0]
+		nw.settle()
+
+		links.cut(time.Minute, old)
+		replacement := nw.joinManyWithToken(2, 1, token, issuer, namedDB, links.attach)[0]
+		nw.untilListedAs(view.Alive, replacement.ID(), issuer)
+		if state := issuer.peer(old.ID()).State; state.Fallen() {
+			t.Fatalf("the old pod is already %s, want it to seem running", state)
+		}
+		issuer.expectDB("before the verdict")
+		nw.advance(time.Minute + maxTimeout) // lets the links deliver what they hold
 	})
 }

@@ -80,7 +80,7 @@ func (q *Queries) find(ctx context.Context, text string) (candidate, error) {
 	if err != nil {
 		return candidate{}, fmt.Errorf("peers: %w", err)
 	}
-	c, err := pick(known, text)
+	c, err := pick(q.afterReplacement(ctx, text, known), text)
 	if err == nil && !c.listed {
 		return candidate{}, nodeerr.ErrNoPeer
 	}

@@ -32,6 +32,7 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(pk
 			return nil, err
 		}
 
+		all = q.afterReplacement(ctx, text, all)
 		matches = lists.Filter(all, func(c candidate) bool { return allowed(c.id, c.chain) })
 		others = lists.Filter(all, func(c candidate) bool { return callable(c) && !allowed(c.id, c.chain) })
 		responds := slices.ContainsFunc(matches, func(c candidate) bool { return callable(c) && c.responsive })
