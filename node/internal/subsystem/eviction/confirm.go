@@ -69,9 +69,14 @@ func (e *Evictor) confirm(ctx context.Context, r removal, found lookup.Admission
 		return nil
 	}
 
+	// A listing can still show a server for a second after it has been forgotten.
+	remaining := e.withoutForgotten(ctx, servers)
+	if len(remaining) == 0 {
+		return nil
+	}
 	err = fmt.Errorf("the change applies on this node, but would be lost with it, because no other server has confirmed it; "+
 		"repeat it when one of these works again, or run g2g forget for those that will not return: %s",
-		nameServers(e.withoutForgotten(ctx, servers)))
+		nameServers(remaining))
 	return nodeerr.Also(err, errors.Join(nodeerr.ErrUnreachable, ctx.Err()))
 }
 
