@@ -109,7 +109,8 @@ func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRe
 	}
 	member := local.StartingMembership(ctx, o.dir)
 	_, cannotStart := member.CheckConfig(loaded.Config)
-	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config), local.CheckLists(loaded, a.AtDir(o.dir))); err != nil {
+	lacksLists := local.RejectMissingLists(local.MissingLists(loaded, a.AtDir(o.dir)))
+	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config), lacksLists); err != nil {
 		return err
 	}
 

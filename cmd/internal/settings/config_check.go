@@ -26,10 +26,10 @@ node could not start with it, or if a rule lacks its allow list. To check anothe
 particular node, pass --dir.
 
 Before an upgrade, run this command with the new binary. It also fails if the new release would
-refuse members that the running node accepts.
+refuse members that the running node accepts, or if a rule in that node's environment lacks its list.
 
-The command ignores environment variables and the state of this machine, such as ports that other
-programs use. "g2g doctor" checks those.`,
+The command otherwise ignores environment variables and the state of this machine, such as ports that
+other programs use. "g2g doctor" checks those.`,
 		Example: "  g2g config check ./g2g.toml",
 		Args:    cli.ExactArgs(0, "FILE"),
 	}
@@ -75,11 +75,13 @@ func checkConfig(ctx context.Context, a *cli.App, file string, load func() (conf
 	isNamed := err == nil && a.DirFlag != ""
 
 	var member local.Membership
+	missing := local.MissingLists(loaded, a.AtDir(dir))
 	if isOwn || isNamed {
 		if err := checkUpgrade(ctx, a, dir); err != nil {
 			return err
 		}
 		member = local.StartingMembership(ctx, dir)
+		missing = append(missing, local.MissingListsOfEnvironment(ctx, dir)...)
 	}
 	if isOwn {
 		if err := a.CheckConfigLoss(dir); err != nil {
@@ -91,7 +93,7 @@ func checkConfig(ctx context.Context, a *cli.App, file string, load func() (conf
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	if err := local.CheckLists(loaded, a.AtDir(dir)); err != nil {
+	if err := local.RejectMissingLists(missing); err != nil {
 		return err
 	}
 
