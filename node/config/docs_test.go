@@ -124,7 +124,7 @@ var typeNames = map[Type]string{Text: "string", Amount: "size", Switch: "boolean
 
 // codeSpans matches the commands, examples and patterns that the page formats as code.
 var codeSpans = regexp.MustCompile(`g2g (peers( -f [\w:=]+)?|data load|serve)|pkg\.[\w.:=?]*\w|\[\[route]]|` +
-	`postgres=\S*\w|[\w.]+\*|G2G_[A-Z]+\*?|\w+=[\w/]+|pick = "order"|/(metrics|healthz|readyz)|signature\.period`)
+	`(postgres|query:load)=\S*\w|[\w.]+\*|G2G_[A-Z]+\*?|\w+=[\w/]+|pick = "order"|/(metrics|healthz|readyz)|signature\.period`)
 
 func markdown(text string) string { return codeSpans.ReplaceAllString(text, "`$0`") }
 

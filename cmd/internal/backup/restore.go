@@ -164,7 +164,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
 		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
 	}
-	if settings, _ := settingsIn(dir); len(settings.Config.On) > 0 {
+	if settings, _ := settingsIn(dir); len(settings.Config.On) > 0 && !r.KeptConfig {
 		if _, err := os.Stat(filepath.Join(dir, store.HandlerMembersFile)); err != nil {
 			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
 		}

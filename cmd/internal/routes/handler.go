@@ -93,13 +93,7 @@ every member. --replace changes the handler that has exactly these events.` + ru
 			if i >= 0 {
 				h = mergeHandler(file.On[i], given, c.Flags().Changed)
 			}
-			if edit, err = config.EditHandler(i, &h); err != nil {
-				return edit, cli.WrongUsage("invalid handler: "+err.Error(), "see g2g handler add --help")
-			}
-			if !h.AllowList().IsSet() {
-				return edit, missingAllow("run the handler")
-			}
-			return edit, nil
+			return putHandler(i, h)
 		})
 		if err != nil {
 			return err
@@ -108,6 +102,19 @@ every member. --replace changes the handler that has exactly these events.` + ru
 		return reportHandler(c.Context(), a, h, applied, f)
 	}
 	return c
+}
+
+// putHandler returns the edit that makes h the handler at index i, or appends it if i is -1. It returns a usage error if h
+// is invalid or lacks a list that it needs.
+func putHandler(i int, h config.Handler) (config.Edit, error) {
+	edit, err := config.EditHandler(i, &h)
+	switch {
+	case err != nil:
+		return edit, cli.WrongUsage("invalid handler: "+err.Error(), "see g2g handler add --help")
+	case !h.AllowList().IsSet():
+		return edit, missingAllow("run the handler")
+	}
+	return edit, nil
 }
 
 // eventsAndProgram splits the arguments of handler add at --, and makes the program's path absolute.
