@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"os"
@@ -49,7 +50,10 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		}, all, interrupted},
 		"sender evicted meanwhile": {func(h, sender *host) {
 			h.stop()
-			h.w.must(h.w.founder.Evict(context.Background(), sender.ID(), "test"))
+			// The eviction applies, although the only server that could confirm it is stopped.
+			if err := h.w.founder.Evict(context.Background(), sender.ID(), "test"); !errors.Is(err, node.ErrUnreachable) {
+				h.w.must(fmt.Errorf("evict: got %w, want ErrUnreachable", err))
+			}
 		}, lost, interrupted},
 		"sender forged": {func(h, sender *host) {
 			h.stop()
