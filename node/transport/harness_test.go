@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
@@ -171,7 +172,7 @@ func openServices(c *ServerConfig) {
 	}
 	c.Rules = map[string]*inflight.Rule{}
 	for _, name := range c.Services.Names() {
-		c.Rules[name] = c.Calls.NewRule(inflight.Server, name, allow.All)
+		c.Rules[name] = c.Calls.NewRule(inflight.Server, name, allow.Of(config.Allow("*")))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -33,7 +34,7 @@ func TestDistinctMethodsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		tracker := NewTracker(Config{Log: slog.New(slog.NewTextHandler(&log, nil))})
-		rule := tracker.NewRule(Server, "a.B", allow.All)
+		rule := tracker.NewRule(Server, "a.B", allow.Of(config.Allow("*")))
 		conn := tracker.Open(Member, func() {})
 		failure := status.Error(codes.Internal, "")
 		before := liveHeap()

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/pki"
@@ -17,7 +18,7 @@ import (
 // MaxUint32, which would be a negative index if it were converted to a 32-bit int.
 func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 	tracker := NewTracker(Config{})
-	rule := tracker.NewRule(Server, "a.B", allow.All)
+	rule := tracker.NewRule(Server, "a.B", allow.Of(config.Allow("*")))
 	call, err := rule.BeginMethod(t.Context(), tracker.Open(Member, func() {}), pki.Member{}, "/a.B/C", func(*status.Status) {})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +33,7 @@ func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 // A rule that has released its statistics can still get a call, which must not use up the node's series.
 func TestRetiredRuleKeepsNoSeries(t *testing.T) {
 	tracker := NewTracker(Config{})
-	rule := tracker.NewRule(Server, "a.B", allow.All)
+	rule := tracker.NewRule(Server, "a.B", allow.Of(config.Allow("*")))
 	conn := tracker.Open(Member, func() {})
 	call, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, "/a.B/C", func(*status.Status) {})
 	if err != nil {

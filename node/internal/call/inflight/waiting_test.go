@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/pki"
@@ -34,7 +35,7 @@ func TestMemoryLimitClosesTheLongestWaitingConnection(t *testing.T) {
 func TestNewCallsDisplaceWaitingOnes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		tracker := NewTracker(Config{})
-		rule := tracker.NewRule(Server, "ssh", allow.All)
+		rule := tracker.NewRule(Server, "ssh", allow.Of(config.Allow("*")))
 		open := func(member byte, calls int) (conn *Conn, closed *atomic.Bool, err error) {
 			closed = new(atomic.Bool)
 			conn = tracker.Open(Member, func() { closed.Store(true) })

@@ -65,12 +65,8 @@ type List struct {
 	roles    []string
 }
 
-// All allows every member.
-var All = List{everyone: true}
-
 // A Source is an allow list as it is configured, which is a config.AllowList.
 type Source interface {
-	IsSet() bool
 	Entries() []string
 }
 
