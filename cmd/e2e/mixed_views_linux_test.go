@@ -32,7 +32,7 @@ func TestMixedVersionsBeyondTheView(t *testing.T) {
 	for _, s := range sites[:killed] {
 		s.kill()
 	}
-	expectConnected(t, sites[killed:])
+	expectConnected(t, sites[killed:], cli.ExitUnreachable) // a node that lists a dead server fails its queries
 	expectDeaths(t, sites[killed:], sites[:killed])
 }
 
@@ -143,30 +143,32 @@ func (s *site) awaitNotAlive(name string) {
 
 // expectConnected has the first two and the last two sites query all sites, repeatedly for 45 s, while views change. A
 // query is retried, because a busy machine can make it miss a member.
-func expectConnected(t *testing.T, sites []*site) {
+func expectConnected(t *testing.T, sites []*site, tolerated ...int) {
 	t.Helper()
 	var longest time.Duration
 	poll := time.Tick(3 * time.Second)
 	for began := time.Now(); time.Since(began) < 45*time.Second; <-poll {
 		for _, s := range slices.Concat(sites[:2], sites[len(sites)-2:]) {
-			longest = max(longest, s.awaitAnswers(len(sites)))
+			longest = max(longest, s.awaitAnswers(len(sites), tolerated...))
 		}
 	}
 	t.Logf("the longest wait for the answers of all %d members was %s", len(sites), longest.Round(time.Millisecond))
 }
 
-// awaitAnswers repeats a query until it gets the given number of answers, and returns how long that took.
-func (s *site) awaitAnswers(want int) time.Duration {
+// awaitAnswers repeats a query until it gets the given number of answers, and returns how long that took. The
+// query must also succeed, or end with one of the tolerated exit statuses.
+func (s *site) awaitAnswers(want int, tolerated ...int) time.Duration {
 	s.t.Helper()
 	poll := time.Tick(time.Second / 2)
 	for began := time.Now(); ; <-poll {
-		out, err := s.command("g2g", "query", "--dir", s.dir, "--timeout", "5s", "-o", "name").Output()
+		out, status := s.try("query", "--timeout", "5s", "-o", "name")
 		answers := strings.Fields(string(out))
-		if err == nil && len(answers) == want {
+		accepted := status == cli.ExitDone || slices.Contains(tolerated, status)
+		if accepted && len(answers) == want {
 			return time.Since(began)
 		}
 		if time.Since(began) > clitest.Timeout {
-			s.t.Fatalf("%s: %d of %d members answered a query: %v, error %v", s.name, len(answers), want, answers, err)
+			s.t.Fatalf("%s: %d of %d members answered a query: %v, status %d", s.name, len(answers), want, answers, status)
 		}
 	}
 }

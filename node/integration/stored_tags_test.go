@@ -59,7 +59,7 @@ func TestStoredTagsOutlastTheNode(t *testing.T) {
 	})
 }
 
-// A stored tag yields for good once the configured value of its key changes, by a reload or while the node is stopped.
+// A stored tag yields permanently once the configured value of its key changes, by a reload or while the node is stopped.
 func TestStoredTagYieldsToTheConfiguration(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		tn := nw.startFounder(func(tn *testNode) { tn.cfg.Tags = []string{"a=1"} })

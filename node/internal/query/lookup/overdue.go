@@ -135,7 +135,9 @@ func applyExcuses(entries map[pki.ID]overlay.Entry, l wire.Lookup, missed []fano
 func excused(e overlay.Entry, l wire.Lookup, why fanout.Reason) bool {
 	// With any later reason, the member may have run its handler, because it has newer tags than the view.
 	lacksTags := why <= fanout.Unreachable && !matches(l, e.Contact)
-	return lacksTags || e.State == view.Left || e.State == view.Evicted || e.Standing() && silent(e)
+	departed := e.State == view.Left || e.State == view.Evicted
+	vanishedPod := e.Standing() && silent(e)
+	return lacksTags || departed || vanishedPod
 }
 
 // silent reports whether a member's heartbeats have stopped. For one that cannot be called either, a single missing
@@ -145,7 +147,8 @@ func silent(e overlay.Entry) bool {
 		heartbeatDue := e.UnreachedAt.Add(e.Period + heartbeatTransit)
 		return e.Unreachable && e.Born.Before(e.UnreachedAt) && time.Now().After(heartbeatDue)
 	}
-	return e.State == view.Late || e.State == view.Dead && !e.Recovered
+	stillDead := e.State == view.Dead && !e.Recovered
+	return e.State == view.Late || stillDead
 }
 
 // mayBeGone reports whether a member that looks alive could not be called, and has produced no heartbeat since.

@@ -129,7 +129,8 @@ func (e *Evictor) awaitConfirmation(ctx context.Context, s server, r removal) bo
 		err := e.deliver(ctx, s, stored)
 		// With the founder key, a node can evict itself. A server that holds that record refuses to say more.
 		_, rejected := transport.Rejected(err)
-		if err == nil || rejected && e.evictsSelf(r) {
+		holdsOwnEviction := rejected && e.evictsSelf(r)
+		if err == nil || holdsOwnEviction {
 			return true
 		}
 		if !chans.Sleep(ctx, confirmSpacing) {
