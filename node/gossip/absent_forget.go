@@ -55,10 +55,10 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	return true, nil
 }
 
-// unaccounted reports whether the view is not whole, and a permanent server is known but has no recorded absence. A
-// retirement waits for such a server, so it must be possible to forget it.
+// unaccounted reports whether the view is not whole, and a permanent server is known but has not left or been forgotten.
+// A retirement waits for such a server, so it must be possible to forget it.
 func (am *absentMembers) unaccounted(now time.Time, id pki.ID) bool {
-	if am.host.Whole(now) || am.table.Absence(id) != (admissions.Absence{}) {
+	if am.host.Whole(now) || am.table.Absence(id).Left() {
 		return false
 	}
 	return slices.ContainsFunc(am.table.All().Records, func(r admissions.Record) bool {

@@ -48,10 +48,10 @@ func (e *Evictor) otherServers(ctx context.Context, found lookup.Admissions) ([]
 
 			// In a network that is larger than the view, a server can run without being seen by any node that reports it.
 			h := histories[m.ID]
-			expected := h.expected || !whole && !h.dismissed
+			mayBeUnseen := !whole && !h.released
 			s := server{
 				Member: m, answers: m.State == access.Running && !missed[m.ID], active: machine.Active(m.ID),
-				expected: expected, paths: machine.Addresses(m.ID), record: h.latest.Signed,
+				expected: h.expected || mayBeUnseen, paths: machine.Addresses(m.ID), record: h.latest.Signed,
 			}
 			if s.answers || s.permanent() {
 				servers = append(servers, s)
@@ -63,9 +63,9 @@ func (e *Evictor) otherServers(ctx context.Context, found lookup.Admissions) ([]
 
 // A history sums up the admission records that several nodes have of one member.
 type history struct {
-	expected  bool              // a node has seen it run, and was not asked to forget it
-	dismissed bool              // a node has forgotten it, or has seen it leave
-	latest    admissions.Record // of those that are signed
+	expected bool              // a node has seen it run, and was not asked to forget it
+	released bool              // a node has forgotten it, or has seen it leave
+	latest   admissions.Record // of those that are signed
 }
 
 func historiesOf(list []admissions.Record) map[pki.ID]history {
@@ -74,7 +74,7 @@ func historiesOf(list []admissions.Record) map[pki.ID]history {
 		id := r.Chain.Subject().ID()
 		h := histories[id]
 		h.expected = h.expected || r.Expected
-		h.dismissed = h.dismissed || r.Absence.Since != 0 && !r.Absence.Silent
+		h.released = h.released || r.Absence.Left()
 		if r.Name != "" && r.Seen >= h.latest.Seen {
 			h.latest = r
 		}
