@@ -631,30 +631,45 @@ func TestRestartsLeaveNoTrace(t *testing.T) {
 
 // checkRestarts restarts a node many times, and checks its process and the peer's events and handler, which appends to a file.
 func checkRestarts(t *testing.T, s, peer *site, pid, handled string) {
-	descriptors := func() int {
-		entries, _ := os.ReadDir("/proc/" + pid + "/fd")
-		return len(entries)
+	var previous []string // the open files of the program before the latest restart
+	restart := func() {
+		previous = openFilesOf(pid)
+		s.restart()
 	}
+	// Nodes connect on demand, so the number of new sockets varies. One that leaks is no longer new after the next restart.
+	isNewSocket := func(file string) bool { return strings.HasPrefix(file, "socket:") && !slices.Contains(previous, file) }
+	descriptors := func() []string { return slices.DeleteFunc(openFilesOf(pid), isNewSocket) }
 	noticed := func() string {
 		input, _ := os.ReadFile(handled)
 		return fmt.Sprintf("%d dead, %d left, handlers got %q", len(peer.events("dead")), len(peer.events("left")), input)
 	}
 
-	s.restart()
+	restart()
 	cli.Pause(t.Context(), 2*time.Second) // the handler sees the stop and start from before
 	first, before := descriptors(), noticed()
 	for range testenv.ByTier(3, 3, 100) {
-		s.restart()
+		restart()
 	}
 	pollUntil(t, clitest.Timeout, func() error {
-		if now, children := descriptors(), childrenOf(pid); now > first || len(children) > 0 {
-			return fmt.Errorf("got %d descriptors and the children %v, want at most %d and none", now, children, first)
+		if now, children := descriptors(), childrenOf(pid); len(now) > len(first) || len(children) > 0 {
+			return fmt.Errorf("got the open files %q and the children %v, want no more files than %q, and no child", now, children, first)
 		}
 		return nil
 	})
 	if after := noticed(); after != before {
 		t.Errorf("the peer: got %s, want still %s", after, before)
 	}
+}
+
+// openFilesOf returns what each descriptor of a process refers to. A socket's name contains its inode.
+func openFilesOf(pid string) (files []string) {
+	links, _ := filepath.Glob("/proc/" + pid + "/fd/*")
+	for _, link := range links {
+		if file, err := os.Readlink(link); err == nil { // otherwise it has just been closed
+			files = append(files, file)
+		}
+	}
+	return files
 }
 
 // childrenOf returns the IDs of a process's children, including zombies.
