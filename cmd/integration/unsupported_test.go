@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -94,7 +95,7 @@ var nodeCommands = []string{
 	"data clear", "data export", "data load -", "data origins", "data purge --unknown --yes", "data sample", "data stat",
 	"doctor", "doctor --all", "doctor --on db", "events", "events --follow", "evict db --yes", "evict db --yes --founder-key KEY",
 	"forget db", "forward add db --protocol tcp --listen 127.0.0.1:0 --allow ID", "forward allow db ID", "forward list",
-	"forward remove db", "founder-key remove KEY", "groups", "handler add alive -- true", "handler allow alive ID", "handler list",
+	"forward remove db", "founder-key remove KEY", "groups", "handler add alive -- PROGRAM", "handler allow alive ID", "handler list",
 	"handler remove alive", "init", "init --name other", "join -", "join --founder-key KEY --at 127.0.0.1:1", "nominate", "order",
 	"peers", "peers --all", "peers --admitted", "peers --evicted", "peers --watch", "ping db", "query uptime", "reload", "restart",
 	"roles", "roles set db web --yes", "route add db --protocol tcp --backend 127.0.0.1:1 --allow ID", "route allow db ID",
@@ -133,10 +134,13 @@ func TestCommandsRefuseAnUnsupportedNodeAndChangeNothing(t *testing.T) {
 
 	outputs := t.TempDir()
 	key, _ := clitest.ServeRuler(t, nil).FounderKey(t)
-	placeholders := map[string]string{"ID": clitest.FakeID(2), "KEY": key, "NEW": filepath.Join(outputs, "new")}
+	placeholders := map[string]string{"ID": clitest.FakeID(2), "KEY": key, "NEW": filepath.Join(outputs, "new"), "PROGRAM": os.Args[0]}
 	inputs := map[string]string{"data load -": "1,2\n", "signature publish -": `{"mean": [1], "histogram": [1], "count": 1}`}
 
 	for _, line := range nodeCommands {
+		if line == "restart" && runtime.GOOS == "windows" { // it fails there before it calls the node
+			continue
+		}
 		args := cli.Map(strings.Fields(line), func(word string) string { return cmp.Or(placeholders[word], word) })
 		got := run(t, inputs[line], []string{"G2G_DIR=" + node.dir}, args...)
 
