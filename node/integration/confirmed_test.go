@@ -210,6 +210,90 @@ func TestRetirementWaitsForAbsentServers(t *testing.T) {
 	}
 }
 
+// Only a stopped server holds a removal, whose signer is stopped too, or has lost its records. The retirement of a running
+// node then changes nothing until that server has returned. It need not wait for the removals of that node's descendants,
+// which it cannot override.
+func TestRetirementOfARunningNodeNeedsEverySigner(t *testing.T) {
+	testenv.Long(t)
+	const root, middle, target, below = 0, 1, 2, 3 // each has admitted the next
+	const unrelated = 4
+	const stopped, restored, rejoined = "stopped", "restored", "rejoined"
+	for name, c := range map[string]struct {
+		signer  int
+		fate    string
+		withKey bool
+	}{
+		"ancestor":          {signer: middle, fate: stopped},
+		"descendant":        {signer: below, fate: stopped},
+		"founder key":       {signer: unrelated, fate: stopped, withKey: true},
+		"restored target":   {signer: target, fate: restored},
+		"restored operator": {signer: root, fate: restored},
+		"rejoined target":   {signer: target, fate: rejoined},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				nodes := []*testNode{nw.startFounder()}
+				for parent := range below {
+					nodes = append(nodes, nodes[parent].admit(parent+1, gossip.NominateRequest{MayGrant: roleSet("web")}))
+					nw.settle()
+				}
+				nodes = append(nodes, nw.joinServer(unrelated, nodes[root]))
+				issuer := nodes[target]
+				if c.signer == below {
+					issuer = nodes[below]
+				}
+				db, laptop := nw.joinServer(5, nodes[root]), issuer.admitLaptop(6)
+				nw.settle()
+				signer, operator := operatorAt{testNode: nodes[c.signer]}, operatorAt{testNode: nodes[root]}
+				if c.withKey {
+					signer.founder = operator.founderKey()
+					operator.founder = signer.founder
+				}
+				targetID, archive := nodes[target].ID(), signer.onlineBackup()
+
+				unaware := lists.Filter(nodes, func(tn *testNode) bool { return tn != signer.testNode })
+				stopAll(unaware)
+				testutil.Must(signer.changeRoles(access.RoleRequest{Peer: laptop.Subject().ID()}))
+				stopAll([]*testNode{signer.testNode, db})
+				for _, tn := range unaware {
+					tn.start()
+				}
+				switch c.fate {
+				case restored:
+					signer.restore(archive)
+					signer.start()
+				case rejoined:
+					signer.loseState()
+					signer.start()
+					testutil.NoError(t, signer.joinVia(nodes[middle].newToken(gossip.NominateRequest{}).Reveal(), nodes[middle]))
+				}
+				nw.advance(20 * time.Second)
+
+				err := operator.retire(targetID)
+				mustWait := c.signer != below
+				if errors.Is(err, node.ErrUnreachable) != mustWait || operator.hasRevocation(targetID) == mustWait {
+					t.Fatalf("got %v, want ErrUnreachable and no change: %t", err, mustWait)
+				}
+
+				db.start()
+				if c.fate == stopped {
+					signer.start()
+				}
+				nw.advance(20 * time.Second)
+				if mustWait {
+					expectErrorContains(t, err, db.name)
+					err = operator.retire(targetID)
+				}
+				testutil.NoError(t, err)
+				nw.settle()
+				if operator.grantsWeb(laptop) || db.grantsWeb(laptop) {
+					t.Error("the retirement has undone the removal")
+				}
+			})
+		})
+	}
+}
+
 // quietly runs f on the node's machine and discards the effects, so that no peer hears of its changes at once.
 func (tn *testNode) quietly(f func(now time.Time, m *gossip.Machine)) {
 	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(now time.Time, m *gossip.Machine) {

@@ -22,6 +22,7 @@ type modelServer struct {
 	id        pki.ID
 	parent    *modelServer
 	laptops   []pki.Chain // those that it has admitted and not yet tried to remove
+	archive   []byte      // of a signer, from before its first removal
 	retired   bool
 	forgotten bool // since it last ran
 }
@@ -43,8 +44,9 @@ type retirementModel struct {
 	trace    []string
 }
 
-// Two signers remove their laptops and are retired, while servers stop, crash, return and are forgotten. No step waits
-// for gossip. A removal that has succeeded survives every retirement, unless a server that held it was forgotten.
+// Two signers remove their laptops and are retired, while servers stop, crash, return and are forgotten, and signers
+// are restored. No step waits for gossip. A removal that has succeeded survives every retirement, unless another server
+// that held it was forgotten or restored.
 func TestRetirementModel(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
@@ -85,6 +87,8 @@ func (m *retirementModel) build() {
 		lower.laptops = append(lower.laptops, lower.admitLaptop(20+i))
 	}
 	m.settle()
+	upper.archive = upper.onlineBackup()
+	lower.archive = lower.onlineBackup()
 }
 
 func (m *retirementModel) note(format string, args ...any) {
@@ -113,6 +117,9 @@ func (m *retirementModel) shuffle() {
 		}
 	}
 	for _, s := range starting {
+		if s.archive != nil && m.random.IntN(3) == 0 {
+			m.restoreSigner(s)
+		}
 		s.start()
 		s.forgotten = false
 	}
@@ -120,6 +127,13 @@ func (m *retirementModel) shuffle() {
 	pause := []time.Duration{0, 100 * time.Millisecond, 20 * time.Second}[m.random.IntN(3)]
 	m.advance(pause)
 	m.note("running for %s: %s", pause, lists.Map(lists.Filter(m.servers, (*modelServer).runs), func(s *modelServer) string { return s.name }))
+}
+
+// restoreSigner takes a stopped signer back to the time before all removals.
+func (m *retirementModel) restoreSigner(s *modelServer) {
+	s.restore(s.archive)
+	m.note("%s is restored", s.name)
+	m.removals = slices.DeleteFunc(m.removals, func(r confirmedRemoval) bool { return slices.Contains(r.holders, s) })
 }
 
 // act has each running signer remove a laptop, and tries to retire those that have removed one before.

@@ -4447,7 +4447,8 @@ type AdmissionRecord struct {
 	// The node has seen this server-mode member run without a standing token, and was not asked to forget
 	// it since. `contact` then has its latest tags.
 	Expected bool `protobuf:"varint,11,opt,name=expected,proto3" json:"expected,omitempty"`
-	// In a node's record of itself, the hash of its hashes of grants and of revocation records. Release 0.8 omits it.
+	// In a node's record of itself, the hash of its hashes of grants and of revocation records. It also states that the
+	// node has every removal that it has signed with this chain, so a restored node omits it, as does release 0.8.
 	RemovalsHash uint64 `protobuf:"fixed64,12,opt,name=removals_hash,json=removalsHash,proto3" json:"removals_hash,omitempty"`
 	// As in `Absence`. Read only from the node's own file.
 	Dismissed     bool `protobuf:"varint,13,opt,name=dismissed,proto3" json:"dismissed,omitempty"`

@@ -32,9 +32,9 @@ they reach another member; the command names them.
 With --keep-others, the known descendants remain members and keep their roles, even if they are
 absent. Review the list, because an attacker may have admitted some of them or granted their roles,
 and narrow it with --seen-within. PEER's evictions and removals of roles stay in force. The command
-fetches them from the other servers, so if PEER does not answer, every permanent server must answer
-or be forgotten (see "g2g forget"). Add --reinstate to undo its evictions. That flag also restores
-the descendants after an eviction without --keep-others.
+fetches them from the other servers, and may need every permanent server to answer or be forgotten
+(see "g2g forget"). Add --reinstate to undo its evictions. That flag also restores the descendants
+after an eviction without --keep-others.
 
 A node can evict only its own descendants, and the command fails unless it can prove that PEER is
 one. To evict any other peer, pass the network's founder key with --founder-key.

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/pki"
@@ -22,9 +23,8 @@ const (
 )
 
 // fetchRemovals fetches the removals of every server that answers, if the request signs those of another member again.
-// For a retirement, it returns the servers that may hold removals of the target which this node still lacks. There are
-// none if the target has answered itself.
-func (e *Evictor) fetchRemovals(ctx context.Context, req access.Request, found lookup.Admissions) (unheard []server, err error) {
+// For a retirement, it returns the servers other than the target that may hold removals which this node still lacks.
+func (e *Evictor) fetchRemovals(ctx context.Context, req report.RuleRequest, found lookup.Admissions) (unheard []server, err error) {
 	if !req.KeepOthers && !req.Vouch {
 		return nil, nil
 	}
@@ -34,15 +34,42 @@ func (e *Evictor) fetchRemovals(ctx context.Context, req access.Request, found l
 	}
 	unheard = e.fetchFromAll(ctx, servers, found.RemovalHashes)
 
-	retiresAnother := req.KeepOthers && !req.Peer.IsZero() && req.Peer != e.Self.ID()
-	isTarget := func(s server) bool { return s.ID == req.Peer }
-	// An evicted target is not among the servers. Its records are void already, but Reinstate signs its grants again.
-	restoresBranch := req.Reinstate && !slices.ContainsFunc(servers, isTarget)
-	mayLack := restoresBranch || slices.ContainsFunc(unheard, isTarget)
-	if !retiresAnother || !mayLack {
+	isRetirement := req.KeepOthers && !req.Peer.IsZero()
+	if !isRetirement || len(unheard) == 0 {
 		return nil, nil
 	}
+	if complete, err := e.heardAllSigners(ctx, req, found, unheard); complete || err != nil {
+		return nil, err
+	}
+	isTarget := func(s server) bool { return s.ID == req.Peer }
 	return e.withoutForgotten(ctx, slices.DeleteFunc(unheard, isTarget)), nil
+}
+
+// heardAllSigners reports whether this node has fetched, from their own signers, all the removals that a retirement can
+// override. If so, the unheard servers can hold no others.
+func (e *Evictor) heardAllSigners(ctx context.Context, req report.RuleRequest, found lookup.Admissions, unheard []server) (bool, error) {
+	if req.Founder { // the key can have signed removals on any server
+		return false, nil
+	}
+	network, err := e.network(ctx, found.Records)
+	if err != nil {
+		return false, err
+	}
+	signers := network.Overridden(e.Self.Identity.Key(), req.Peer)
+
+	// An evicted target is not among the signers. Its records are void already, but Reinstate signs its grants again.
+	isTarget := func(c pki.Chain) bool { return c.Subject().ID() == req.Peer }
+	if req.Reinstate && !slices.ContainsFunc(signers, isTarget) {
+		return false, nil
+	}
+
+	for _, signer := range signers {
+		isSigner := func(s server) bool { return s.ID == signer.Subject().ID() }
+		if !found.Intact[signer.Pin()] || slices.ContainsFunc(unheard, isSigner) {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // fetchFromAll fetches the removals of the servers that answer, and returns all the servers from which it has not.
@@ -131,8 +158,7 @@ func checkUnheard(req access.Request, plan access.Plan, unheard []server) (warni
 		return nil, nil
 	}
 
-	risk := fmt.Sprintf("%s does not answer, and retiring it undoes its removals that only these absent servers hold: %s",
-		plan.Name, nameServers(unheard))
+	risk := fmt.Sprintf("retiring %s can undo removals that only these absent servers hold: %s", plan.Name, nameServers(unheard))
 	if req.Force {
 		return []string{risk + "; run g2g doctor when they return"}, nil
 	}

@@ -87,6 +87,7 @@ func New(cfg Config) (*Queries, error) {
 	})
 	directory.RolesOf = q.Self.RolesOf
 	directory.Examine = q.Examine
+	directory.Restored = !q.Dir.RestoredAt().IsZero()
 	q.Engine = fanout.New(fanout.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
 		Authenticator: q, AwaitLeave: q.awaitLeave,
