@@ -213,7 +213,8 @@ func (n *outageNetwork) openSSH(name, login string) (outageSession, console) {
 			fmt.Fprintln(client.in, "from the client")
 		},
 		finish: func() error {
-			if err := client.expect("from the server", "from the client"); err != nil {
+			// Two processes on the server print these lines, so either can come first.
+			if err := client.expectInAnyOrder("from the server", "from the client"); err != nil {
 				return err
 			}
 			return client.exchange("afterwards", "afterwards")
@@ -366,6 +367,21 @@ func (c console) expect(want ...string) error {
 		if line = strings.TrimSpace(line); err != nil || line != next {
 			return errors.Join(fmt.Errorf("the client printed %.200q, want %.200q", line, next), err)
 		}
+	}
+	return nil
+}
+
+// expectInAnyOrder returns an error unless the client's next lines are the wanted ones, each of them once.
+func (c console) expectInAnyOrder(want ...string) error {
+	missing := slices.Clone(want)
+	for len(missing) > 0 {
+		line, err := c.out.ReadString('\n')
+		line = strings.TrimSpace(line)
+		i := slices.Index(missing, line)
+		if err != nil || i < 0 {
+			return errors.Join(fmt.Errorf("the client printed %.200q, want one of %.200q", line, missing), err)
+		}
+		missing = slices.Delete(missing, i, i+1)
 	}
 	return nil
 }
