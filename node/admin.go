@@ -160,9 +160,14 @@ func (n adminBackend) Attach(items report.Items) (detach func(), err error) {
 	return n.replicator.Attach(items)
 }
 
-// PreviewData returns what LoadData, or with replace ReplaceData, would do, and changes nothing.
-func (n adminBackend) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (report.Loaded, error) {
-	return n.replicator.Load(ctx, store.LoadOptions{Replace: replace, DryRun: true}, next)
+// LoadSamples loads, replaces or previews samples.
+func (n adminBackend) LoadSamples(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (report.Loaded, error) {
+	return n.replicator.Load(ctx, opt, next)
+}
+
+// PurgeSamples is like [Node.PurgeData], but accepts the founder key's signature in place of the node's authority.
+func (n adminBackend) PurgeSamples(ctx context.Context, origin pki.ID, founderSignature []byte) (removed int, err error) {
+	return n.replicator.Purge(ctx, origin, founderSignature)
 }
 
 // DataSettings returns signature.source and data.rate.
@@ -171,10 +176,8 @@ func (n adminBackend) DataSettings() (source string, bytesPerSecond uint64) {
 	return cfg.Signature.Source, uint64(max(0, cfg.Data.Rate))
 }
 
-// SampleState returns the hash of the samples, and whether some may have no replica.
-func (n adminBackend) SampleState() (hash uint64, overCapacity bool, err error) {
-	return n.replicator.State()
-}
+// SampleState returns the hash and the column names of the samples, and whether some may have no replica.
+func (n adminBackend) SampleState() (report.SampleState, error) { return n.replicator.State() }
 
 // ExportData describes the stored samples to begin, and then passes all of them to send.
 func (n adminBackend) ExportData(

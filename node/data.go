@@ -63,13 +63,20 @@ type Items = report.Items
 // which next returns more == false. The load is atomic: nothing changes if next returns an error,
 // if next panics, or if a sample is invalid.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error) {
-	return n.replicator.Load(ctx, store.LoadOptions{}, next)
+	return n.replicator.Load(ctx, store.LoadOptions{}, asBatches(next))
 }
 
 // ReplaceData is like [Node.LoadData] but also deletes old samples. A sample is deleted if it was
 // loaded on this node earlier and is not part of the new data.
 func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error) {
-	return n.replicator.Load(ctx, store.LoadOptions{Replace: true}, next)
+	return n.replicator.Load(ctx, store.LoadOptions{Replace: true}, asBatches(next))
+}
+
+func asBatches(next func() (samples [][]float32, more bool, err error)) func() (report.Batch, error) {
+	return func() (report.Batch, error) {
+		samples, more, err := next()
+		return report.Batch{Samples: samples, More: more}, err
+	}
 }
 
 // ClearData deletes samples and returns how many it deleted. If received is false, it deletes the
@@ -83,16 +90,17 @@ func (n *Node) ClearData(_ context.Context, received bool) (removed int, err err
 // DataOrigins lists the nodes that loaded the stored samples, those with the most samples first.
 func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) { return n.replicator.Origins() }
 
-// PurgeData deletes the samples that a retired or evicted node loaded. It returns how many it
-// deleted here; the deletion then replicates to all members. If the origin was not evicted and
-// starts again, its samples replicate again.
+// PurgeData deletes the samples that an evicted or expired node loaded. It returns how many it
+// deleted here; the deletion then replicates to all members. This node must have the authority to
+// evict the origin.
 //
-// The zero ID selects the samples on this node whose origin is unknown.
+// The zero ID selects the samples on this node whose origin is unknown. Only a root may purge those.
 //
-// PurgeData fails with [ErrInvalid] if the origin is this node or a peer that is running, or if this
-// node does not replicate samples. It fails with [ErrRefused] if this node is no longer a member.
+// PurgeData fails with [ErrInvalid] if the origin is still a member, or if this node does not
+// replicate samples. It fails with [ErrRefused] if this node lacks the authority, or is no longer a
+// member.
 func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error) {
-	return n.replicator.Purge(ctx, origin)
+	return n.replicator.Purge(ctx, origin, nil)
 }
 
 // DataStat returns the number and size of the samples that the node stores.

@@ -31,6 +31,7 @@ const (
 	DomainBroadcast        Domain = "g2g/broadcast/v1"
 	DomainQuery            Domain = "g2g/query/v1"
 	DomainManifest         Domain = "g2g/manifest/v1"
+	DomainPurge            Domain = "g2g/purge/v1"
 	DomainRegisterToken    Domain = "g2g/register-token/v1"
 	DomainRegisterIdentity Domain = "g2g/register-identity/v1"
 )

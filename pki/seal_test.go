@@ -9,7 +9,7 @@ import (
 
 var domains = []Domain{
 	DomainGenesis, DomainAdmission, DomainLeaf, DomainNomination, DomainContact, DomainSignature, DomainRuling,
-	DomainGrant, DomainBroadcast, DomainQuery, DomainManifest, DomainRegisterToken, DomainRegisterIdentity,
+	DomainGrant, DomainBroadcast, DomainQuery, DomainManifest, DomainPurge, DomainRegisterToken, DomainRegisterIdentity,
 }
 
 // A signature verifies in the domain that it was made for, and fails with ErrSeal in the others.

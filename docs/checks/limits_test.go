@@ -148,6 +148,7 @@ var userLimits = []limitGroup{
 	{"Data", []limit{
 		{"Samples per node, by default", store.MaxSamples, ""},
 		{"Samples per node, with the highest `data.capacity`", store.MaxCapacity, ""},
+		{"Size of the column names that replicate, as JSON", store.MaxColumnBytes, "bytes"},
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of a replication batch of samples", transfers.MaxBulk, "bytes"},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},

@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -84,21 +85,17 @@ type Node interface {
 	PublishWithHash(ctx context.Context, mean, histogram []float64, count, hash uint64) (sequence uint64, err error)
 	// ShowSignature fetches a peer's data signature, or returns this node's for the zero ID.
 	ShowSignature(ctx context.Context, id pki.ID) (Signature, error)
-	// LoadData reads batches of samples until next reports no more, then commits them all. If next
+	// LoadSamples reads batches of samples until next reports no more, then commits them all. If next
 	// fails or a sample is rejected, nothing changes.
-	LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
-	// ReplaceData is like LoadData, but also removes the samples that next did not return.
-	ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
+	LoadSamples(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (Loaded, error)
 	// ClearData deletes the samples loaded on this node or, with received, those from peers.
 	ClearData(ctx context.Context, received bool) (removed int, err error)
-	// PreviewData returns what LoadData or ReplaceData would do.
-	PreviewData(ctx context.Context, replace bool, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
-	// PurgeData deletes the samples that an absent node loaded.
-	PurgeData(ctx context.Context, origin pki.ID) (removed int, err error)
+	// PurgeSamples deletes the samples that a former member loaded. founderSignature may be empty.
+	PurgeSamples(ctx context.Context, origin pki.ID, founderSignature []byte) (removed int, err error)
 	DataOrigins(ctx context.Context) ([]DataOrigin, error)
 	DataStat(ctx context.Context) (DataStat, error)
-	// SampleState returns the hash of the samples, and whether some may have no replica.
-	SampleState() (hash uint64, overCapacity bool, err error)
+	// SampleState returns the hash and the column names of the samples, and whether some may have no replica.
+	SampleState() (report.SampleState, error)
 	// ExportData calls begin once, and then send for each batch of samples. A batch fits in a message.
 	ExportData(ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error) error
 	// DataSettings returns signature.source and data.rate.

@@ -71,7 +71,7 @@ func TestLoadDataRequiresCommit(t *testing.T) {
 }
 
 // Each request reaches the right method. The fake node shows which one by the number of samples that it removes:
-// 5 for ReplaceData, 9 for clearing its own samples, and 4 for clearing the received ones.
+// 5 for a replacing load, 9 for clearing its own samples, and 4 for clearing the received ones.
 func TestDataIsReplacedAndCleared(t *testing.T) {
 	api, _ := serve(t, &fakeNode{})
 	stream, err := api.LoadData(t.Context())

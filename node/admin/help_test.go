@@ -23,10 +23,12 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -325,26 +327,24 @@ func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error
 	}, f.err
 }
 
-// LoadData records the batches in f.text, or "given up" if next fails. It returns fixed totals.
-func (f *fakeNode) LoadData(_ context.Context, next func() ([][]float32, bool, error)) (Loaded, error) {
+// LoadSamples records the batches in f.text, or "given up" if next fails. It returns fixed totals.
+func (f *fakeNode) LoadSamples(_ context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (Loaded, error) {
 	f.text = ""
-	for {
-		samples, more, err := next()
+	for more := true; more; {
+		batch, err := next()
 		if err != nil {
 			f.text = "given up"
 			return Loaded{}, err
 		}
-		if !more {
-			return Loaded{Added: 2, Duplicates: 1, Stat: DataStat{Count: 9, Dimension: 2, Bytes: 72}}, f.err
-		}
-		f.text += fmt.Sprint(samples)
+		f.text += fmt.Sprint(batch.Samples)
+		more = batch.More
 	}
-}
 
-func (f *fakeNode) ReplaceData(ctx context.Context, next func() ([][]float32, bool, error)) (Loaded, error) {
-	loaded, err := f.LoadData(ctx, next)
-	loaded.Removed = 5
-	return loaded, err
+	loaded := Loaded{Added: 2, Duplicates: 1, Stat: DataStat{Count: 9, Dimension: 2, Bytes: 72}}
+	if opt.Replace {
+		loaded.Removed = 5
+	}
+	return loaded, f.err
 }
 
 func (f *fakeNode) ClearData(_ context.Context, received bool) (int, error) {
@@ -354,11 +354,7 @@ func (f *fakeNode) ClearData(_ context.Context, received bool) (int, error) {
 	return 9, f.err
 }
 
-func (f *fakeNode) PreviewData(context.Context, bool, nextBatch) (Loaded, error) {
-	return Loaded{}, f.err
-}
-
-func (f *fakeNode) PurgeData(context.Context, pki.ID) (int, error) { return 0, f.err }
+func (f *fakeNode) PurgeSamples(context.Context, pki.ID, []byte) (int, error) { return 0, f.err }
 
 func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
 
@@ -366,7 +362,7 @@ func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
 
 func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
 
-func (f *fakeNode) SampleState() (hash uint64, overCapacity bool, err error) { return 0, false, f.err }
+func (f *fakeNode) SampleState() (report.SampleState, error) { return report.SampleState{}, f.err }
 
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
 	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err

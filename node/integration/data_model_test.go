@@ -193,7 +193,7 @@ func (m *dataModel) evictAndPurge() {
 	m.waitForAlivePeers(time.Minute, []*testNode{signer.testNode, other.testNode}, 1)
 	testutil.NoError(m.t, signer.Evict(ctx, target.id, "stolen"))
 	m.waitFor(time.Minute, "the eviction spreads", func() bool { return other.hasRevocation(target.id) })
-	testutil.Must([]*dataOrigin{signer, other}[m.random.IntN(2)].PurgeData(ctx, target.id))
+	testutil.Must(signer.PurgeData(ctx, target.id))
 	m.advance(time.Duration(m.random.IntN(3000)) * time.Millisecond)
 	stopAll([]*testNode{signer.testNode, other.testNode})
 	target.start()

@@ -71,9 +71,7 @@ func (f *fleet) killLast() {
 // hashes returns the hash of each node's samples.
 func (f *fleet) hashes() (hashes []uint64) {
 	for _, n := range f.nodes {
-		hash, _, err := n.parts.Replicator.State()
-		testutil.NoError(f.t, err)
-		hashes = append(hashes, hash)
+		hashes = append(hashes, testutil.Must(n.parts.Replicator.State()).Hash)
 	}
 	return hashes
 }

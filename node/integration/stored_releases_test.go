@@ -206,12 +206,12 @@ func (s *storedNetwork) checkRestored() {
 // checkFiles checks the files of the first member that a backup omits, or that its facts do not show.
 func (s *storedNetwork) checkFiles() {
 	path := s.nodes["first"].dir
-	if s.columns {
-		expectSameSet(s.t, "column names", store.ReadHeader(path).Names, []string{"u", "v"})
-	}
-
 	dir := testutil.Must(store.Open(path))
 	defer dir.Close()
+	if s.columns {
+		expectSameSet(s.t, "column names", testutil.Must(dir.Samples().Columns()), []string{"u", "v"})
+	}
+
 	genesis, _, _, err := dir.Membership()
 	testutil.NoError(s.t, err)
 	tables := dir.Tables(genesis, func(err error) { s.t.Errorf("tables: %v", err) })

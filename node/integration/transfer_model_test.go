@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/testaccess"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -225,7 +226,7 @@ func TestFailedOffersAreReported(t *testing.T) {
 	}
 }
 
-// A purge reaches a node that was away, and is refused wherever it would have no effect.
+// A purge reaches a node that was away, and is refused for a member, without authority, and wherever it would have no effect.
 func TestPurgeData(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -237,16 +238,28 @@ func TestPurgeData(t *testing.T) {
 		retired.loadSamples(1, 30, 0)
 		f.loadSamples(2, 10, 0)
 		nw.waitForSamples(time.Minute, []*testNode{f, retired, away}, 40)
-		for _, origin := range []node.ID{retiredID, f.ID()} {
-			if _, err := f.PurgeData(ctx, origin); !errors.Is(err, node.ErrInvalid) {
-				t.Errorf("purging a running node: got %v, want ErrInvalid", err)
+		expectPurgeError := func(what string, purger *testNode, origin node.ID, want error) {
+			t.Helper()
+			if _, err := purger.PurgeData(ctx, origin); !errors.Is(err, want) {
+				t.Errorf("purging %s: got %v, want %v", what, err, want)
 			}
 		}
-		stopAll([]*testNode{retired, away})
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, nonReplicating}, 1)
-		if _, err := nonReplicating.PurgeData(ctx, retiredID); !errors.Is(err, node.ErrInvalid) {
-			t.Errorf("purging on a node that does not replicate: got %v, want ErrInvalid", err)
+		expectPurgeError("a running node", f, retiredID, node.ErrInvalid)
+		expectPurgeError("the node itself", f, f.ID(), node.ErrInvalid)
+		retired.stop()
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, away, nonReplicating}, 2)
+		expectPurgeError("an absent member", f, retiredID, node.ErrInvalid)
+
+		testutil.NoError(t, f.Evict(ctx, retiredID, "retired"))
+		nw.waitFor(time.Minute, "the eviction spreads", func() bool { return away.hasRevocation(retiredID) })
+		expectPurgeError("without the authority to evict", away, retiredID, node.ErrRefused)
+		expectPurgeError("an unknown origin below a root", away, node.ID{}, node.ErrRefused)
+		expectPurgeError("on a node that does not replicate", nonReplicating, retiredID, node.ErrInvalid)
+		if _, err := away.parts.Replicator.Purge(ctx, retiredID, make([]byte, pki.SealSize)); !errors.Is(err, node.ErrRefused) {
+			t.Errorf("purging with a forged signature: got %v, want ErrRefused", err)
 		}
+
+		away.stop()
 		if removed, err := f.PurgeData(ctx, retiredID); removed != 30 || err != nil {
 			t.Errorf("PurgeData = %d, %v; want 30 samples removed", removed, err)
 		}
@@ -263,5 +276,29 @@ func TestPurgeData(t *testing.T) {
 			return errors.Is(err, node.ErrRefused)
 		})
 		stopAll([]*testNode{f, away, nonReplicating})
+	})
+}
+
+// A member that runs 0.8 or a modified program can purge any origin in its own store. The others keep the samples, and
+// a new node gets them, until the origin is evicted. The purge then applies, even if its author has gone.
+func TestPurgeWaitsForTheEviction(t *testing.T) {
+	testenv.Medium(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		origin, purger := nw.joinServer(1, f), nw.joinServer(2, f)
+		originID := origin.ID()
+		origin.loadSamples(1, 30, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 30)
+		origin.stop()
+
+		testutil.Must(purger.parts.Dir.Samples().Purge(time.Now(), originID))
+		holders := []*testNode{f, nw.joinServer(3, purger)}
+		nw.advance(3 * time.Minute)
+		nw.waitForSamples(time.Minute, holders, 30)
+
+		purger.stop()
+		testutil.NoError(t, f.Evict(context.Background(), originID, "retired"))
+		nw.waitForSamples(2*time.Minute, holders, 0)
+		stopAll(holders)
 	})
 }

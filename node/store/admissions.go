@@ -73,3 +73,13 @@ func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
 	}
 	return l, nil
 }
+
+// hasAdmissionsOf reports whether AdmissionsFile lists members of a network. Reading it verifies no signatures.
+func (d *Dir) hasAdmissionsOf(genesis pki.Genesis) bool {
+	log, _ := d.Admissions(genesis) // the records before any damage are enough
+	if len(log.Records) == 0 {
+		return false
+	}
+	_, err := wire.NewGate(genesis).VerifyChain(log.Records[0].Chain.Bytes(), genesis)
+	return err == nil
+}

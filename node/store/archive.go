@@ -20,8 +20,8 @@ var replayFiles = []string{HeardFile, QueriesFile, restoredFile}
 
 // Archive ends the node's membership so that it can join another network. It returns the files that
 // it created, including a copy of the whole state and the renamed founder key. It removes the
-// genesis record, chain, nominations, claims, address cache and added seed addresses. The identity,
-// ports and counters stay, because an identity's counters must never decrease.
+// genesis record, chain, nominations, claims, address cache, added seed addresses and the samples of other
+// members. The identity, ports and counters stay, because an identity's counters must never decrease.
 //
 // One transaction commits the change. If the process is killed before it, the node is still a
 // member and only unneeded copies remain. If it is killed afterward, the next Open finishes the
@@ -63,8 +63,15 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 		created = append(created, filepath.Join(d.path, founderCopy))
 	}
 
-	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founderCopy) }); err != nil {
+	samplesCopy := archivedSamples(unix)
+	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founderCopy, samplesCopy) }); err != nil {
 		return nil, err
+	}
+
+	// This comes first, because it imports ColumnsFile.
+	unfinished := d.finishArchive()
+	if d.contains(samplesCopy) {
+		created = append(created, filepath.Join(d.path, samplesCopy))
 	}
 
 	for _, name := range networkFiles {
@@ -78,7 +85,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	}
 
 	// Without an empty AdmissionsFile, the next start would report the record of admissions as incomplete.
-	return created, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
+	return created, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), unfinished)
 }
 
 // contains reports whether the directory has an entry with the given name. Unlike has, it reports false if that cannot
@@ -109,9 +116,9 @@ func (d *Dir) copyState(name string) error {
 	})
 }
 
-// dropNetwork deletes everything in state.db that belongs to the network. Unless founderCopy is empty, it records that
-// name of the founder key's copy for finishArchive.
-func dropNetwork(tx *bbolt.Tx, founderCopy string) error {
+// dropNetwork deletes everything in state.db that belongs to the network. For finishArchive, it records the
+// names for the copies of samples.db and, unless founderCopy is empty, of the founder key.
+func dropNetwork(tx *bbolt.Tx, founderCopy, samplesCopy string) error {
 	for _, bucket := range []string{bucketNetwork, bucketNominations, bucketClaims, bucketAddressCache} {
 		if err := clearBucket(tx, bucket); err != nil {
 			return err
@@ -120,42 +127,59 @@ func dropNetwork(tx *bbolt.Tx, founderCopy string) error {
 	if err := tx.Bucket([]byte(bucketOwn)).Delete([]byte(keyServices)); err != nil {
 		return err
 	}
-	if err := tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyMember)); err != nil || founderCopy == "" {
+	if err := tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyMember)); err != nil {
+		return err
+	}
+
+	if err := put(tx, bucketMeta, keyArchivedSamples, []byte(samplesCopy)); err != nil || founderCopy == "" {
 		return err
 	}
 	return put(tx, bucketMeta, keyArchived, []byte(founderCopy))
 }
 
-// finishArchive removes the founder key of an archived network, provided that its copy exists.
+// finishArchive does the work that dropNetwork has recorded, if there is any.
 func (d *Dir) finishArchive() error {
-	var founderCopy string
+	if err := d.finishArchiving(keyArchived, d.removeFounder); err != nil {
+		return err
+	}
+	return d.finishArchiving(keyArchivedSamples, func(name string) error { return d.samples.archive(name, time.Now()) })
+}
+
+// finishArchiving calls finish with the name of the copy that a key records, if it exists, and then deletes the key.
+func (d *Dir) finishArchiving(key string, finish func(name string) error) error {
+	var name string
 	err := d.view(func(tx *bbolt.Tx) error {
-		b, err := get(tx, bucketMeta, keyArchived)
-		founderCopy = string(b)
+		b, err := get(tx, bucketMeta, key)
+		name = string(b)
 		return err
 	})
-	if err != nil || founderCopy == "" {
+	if err != nil || name == "" {
 		return err
 	}
 
-	same, err := d.sameFiles(FounderFile, founderCopy)
-	switch {
-	case errors.Is(err, fs.ErrNotExist): // already removed, or kept because there is no copy
-	case err != nil:
+	if err := finish(name); err != nil {
 		return err
-	case same:
-		if err := d.step("remove %s", FounderFile); err != nil {
-			return err
-		}
-		if err := d.remove(FounderFile); err != nil {
-			return err
-		}
-		if err := d.syncDir(FounderFile); err != nil {
-			return err
-		}
 	}
-
 	return d.update("end of archive", func(tx *bbolt.Tx) error {
-		return tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyArchived))
+		return tx.Bucket([]byte(bucketMeta)).Delete([]byte(key))
 	})
+}
+
+// removeFounder removes the founder key of an archived network, provided that its copy exists.
+func (d *Dir) removeFounder(founderCopy string) error {
+	same, err := d.sameFiles(FounderFile, founderCopy)
+	if errors.Is(err, fs.ErrNotExist) { // already removed, or kept because there is no copy
+		return nil
+	}
+	if err != nil || !same {
+		return err
+	}
+
+	if err := d.step("remove %s", FounderFile); err != nil {
+		return err
+	}
+	if err := d.remove(FounderFile); err != nil {
+		return err
+	}
+	return d.syncDir(FounderFile)
 }

@@ -1,64 +1,207 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// ColumnsFile holds the column names of the samples loaded from files, as a JSON array. A second
-// array, which the files of release 0.4 lack, holds one of those samples.
-const ColumnsFile = "columns"
+// Each origin can name the columns of its samples. The names have a label, like a sample, and are valid while the
+// origin's manifest lists it. Whatever deletes all of an origin's samples therefore deletes its names too.
 
-const maxColumnsFile = 4 << 20
+// MaxColumnBytes limits the encoded names that replicate, so that they fit in one message.
+const MaxColumnBytes = 48 << 10
 
-// ReadColumns returns the names in [ColumnsFile] of the data directory at path. They are only a
-// hint, so the result is nil if the file cannot be read.
-func ReadColumns(path string) (names []string) { return ReadHeader(path).Names }
-
-// A Header is the contents of [ColumnsFile].
-type Header struct {
-	Names []string
-	// Sample was loaded under the names, which are stale once it is gone. The admin API
-	// replaces samples without updating the file. It is nil if release 0.4 wrote the file.
-	Sample []float32
+// columnNames are the names that one origin has given to the columns.
+type columnNames struct {
+	label
+	encoded []byte // a JSON array
 }
 
-// ReadHeader is like [ReadColumns], but also returns the sample.
-func ReadHeader(path string) (h Header) {
-	f, err := OpenFile(filepath.Join(path, ColumnsFile))
+// parseColumnNames validates the label and the names in an item from a peer.
+func parseColumnNames(b []byte) (columnNames, error) {
+	if len(b) < labelSize || len(b) > labelSize+MaxColumnBytes {
+		return columnNames{}, fmt.Errorf("invalid length of column names (%d bytes)", len(b))
+	}
+	l, _ := parseLabel(b[:labelSize])
+	c := columnNames{label: l, encoded: b[labelSize:]}
+	if names := c.decode(); len(names) == 0 || len(names) > signature.MaxDimension {
+		return columnNames{}, errors.New("invalid column names")
+	}
+	return c, nil
+}
+
+// decode returns the names, or nil if they are invalid.
+func (c columnNames) decode() (names []string) {
+	if json.Unmarshal(c.encoded, &names) != nil {
+		return nil
+	}
+	return names
+}
+
+// item returns the item that carries the names to a peer, or nil if they are too long.
+func (c columnNames) item() []byte {
+	if len(c.encoded) > MaxColumnBytes {
+		return nil
+	}
+	return append(c.append([]byte{itemColumns}), c.encoded...)
+}
+
+// prefix returns the number from which a request derives its name for c.
+func (c columnNames) prefix() uint64 { return c.origin.Prefix() ^ c.serial }
+
+// namesOf returns the stored names of an origin. They are valid only during the transaction.
+func (t *sampleTx) namesOf(origin pki.ID) (c columnNames, ok bool) {
+	stored := t.bucket(bucketColumns)
+	if stored == nil {
+		return columnNames{}, false
+	}
+	v := stored.Get(origin[:])
+	if len(v) <= 8 {
+		return columnNames{}, false
+	}
+	return columnNames{label: label{origin, binary.BigEndian.Uint64(v)}, encoded: v[8:]}, true
+}
+
+// hasValidNames reports whether an origin has names that its manifest lists. Release 0.8 changes the manifests
+// without deleting any names.
+func (t *sampleTx) hasValidNames(origin pki.ID) (bool, error) {
+	c, ok := t.namesOf(origin)
+	if !ok {
+		return false, nil
+	}
+	return t.isLive(c.label)
+}
+
+// setNames replaces the names of an origin. They count toward the limit on manifests.
+func (t *sampleTx) setNames(c columnNames) error {
+	if err := t.deleteNames(c.origin); err != nil {
+		return err
+	}
+	t.index.ManifestBytes += int64(len(c.encoded))
+	return t.bucket(bucketColumns).Put(c.origin[:], append(binary.BigEndian.AppendUint64(nil, c.serial), c.encoded...))
+}
+
+func (t *sampleTx) deleteNames(origin pki.ID) error {
+	c, _ := t.namesOf(origin)
+	t.index.ManifestBytes -= int64(len(c.encoded))
+	return t.bucket(bucketColumns).Delete(origin[:])
+}
+
+// nameOwnColumns stores this node's names under a serial number, unless it has valid ones already.
+func (t *sampleTx) nameOwnColumns(serial uint64, names []string) error {
+	if named, err := t.hasValidNames(t.index.Owner); err != nil || named {
+		return err
+	}
+	encoded, err := json.Marshal(names)
 	if err != nil {
-		return Header{}
+		return err
 	}
-	defer f.Close()
-	in := json.NewDecoder(io.LimitReader(f, maxColumnsFile))
-	if err := in.Decode(&h.Names); err != nil {
-		return Header{}
-	}
-	if !in.More() { // the sample is optional
-		return h
-	}
-	if err := in.Decode(&h.Sample); err != nil {
-		return Header{}
-	}
-	return h
+	return t.setNames(columnNames{label: label{t.index.Owner, serial}, encoded: encoded})
 }
 
-// Save atomically replaces [ColumnsFile]. It does not lock the directory.
-func (h Header) Save(path string) error {
-	root, err := openDirectory(path)
-	if err == nil {
-		defer root.Close()
-		err = newDir(path, root).writeAtomic(ColumnsFile, true, func(f *os.File) error {
-			out := json.NewEncoder(f)
-			return errors.Join(out.Encode(h.Names), out.Encode(h.Sample))
+// acceptNames stores names from a peer if the origin's manifest lists them and they are its latest. A peer cannot
+// replace this node's own names, but it returns them after a restore.
+func (t *sampleTx) acceptNames(c columnNames, took *Accepted) error {
+	if live, err := t.isLive(c.label); err != nil || !live {
+		return err
+	}
+	named, err := t.hasValidNames(c.origin)
+	if err != nil {
+		return err
+	}
+	held, _ := t.namesOf(c.origin)
+	if named && (c.origin == t.index.Owner || held.serial >= c.serial) {
+		return nil
+	}
+
+	if t.index.ManifestBytes+int64(len(c.encoded)) > t.s.limits.manifestBytes {
+		took.NoRoom = true
+		return nil
+	}
+	if err := t.setNames(c); err != nil {
+		return err
+	}
+
+	_, swapped, err := t.columns(len(c.decode()))
+	took.SwappedColumns = took.SwappedColumns || swapped
+	return err
+}
+
+// Columns returns the names of the columns of the stored samples. It returns nil if no origin has named them, or if
+// two origins have a name in different positions.
+func (s *Samples) Columns() (names []string, err error) {
+	err = s.use("read column names", func(*Dir) error {
+		return s.read(func(t *sampleTx) (err error) {
+			names, _, err = t.columns(t.stat.Dimension)
+			return err
 		})
+	})
+	return names, err
+}
+
+// columns returns the names for samples of a dimension: this node's own, or else the oldest. If another origin has
+// one of them in another position, it instead reports that the columns are swapped.
+func (t *sampleTx) columns(dimension int) (names []string, swapped bool, err error) {
+	positions := map[string]int{}
+	var compared [][]byte // most origins have the same names, and a manifest is slow to verify
+	for _, c := range t.namesByPrecedence() {
+		if slices.ContainsFunc(compared, func(other []byte) bool { return bytes.Equal(other, c.encoded) }) {
+			continue
+		}
+		live, err := t.isLive(c.label)
+		if err != nil {
+			return nil, false, err
+		}
+		if !live {
+			continue
+		}
+		compared = append(compared, c.encoded)
+
+		candidate := c.decode()
+		if len(candidate) != dimension {
+			continue
+		}
+		if names == nil {
+			names = candidate
+			for position, name := range names {
+				positions[name] = position
+			}
+		}
+		for position, name := range candidate {
+			if _, known := positions[name]; known && names[position] != name {
+				return nil, true, nil
+			}
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("save %s: %w", ColumnsFile, err)
+	return names, false, nil
+}
+
+// namesByPrecedence returns the stored names: this node's own first, and then the others from the oldest on.
+func (t *sampleTx) namesByPrecedence() (all []columnNames) {
+	if t.bucket(bucketColumns) == nil {
+		return nil
 	}
-	return nil
+	cursor := t.bucket(bucketColumns).Cursor()
+	for k, _ := cursor.First(); len(k) == len(pki.ID{}); k, _ = cursor.Next() {
+		if c, ok := t.namesOf(pki.ID(k)); ok {
+			all = append(all, c)
+		}
+	}
+
+	order := func(c columnNames) uint64 {
+		if c.origin == t.index.Owner {
+			return 0
+		}
+		return c.serial // serial numbers follow the clock
+	}
+	slices.SortFunc(all, func(a, b columnNames) int { return cmp.Compare(order(a), order(b)) })
+	return all
 }

@@ -9,7 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -204,8 +204,9 @@ func TestKilledAtEveryStep(t *testing.T) {
 	}
 }
 
-// ignorableSteps may fail without an error, because their leftovers are cleaned up later.
-var ignorableSteps = []string{"unlink " + StateFile}
+// ignorableStep matches the steps that may fail without an error. The leftover of a new database is cleaned up later,
+// and a file that cannot be linked is copied.
+var ignorableStep = regexp.MustCompile(`^(unlink state\.db|unlink samples\.db\.\w+\.new|link samples\.db)$`)
 
 // Each disk operation fails in turn, and the process continues. The failure must be reported, and checkEveryStep
 // checks that the data directory is in the old or the new state.
@@ -219,7 +220,7 @@ func TestFaultAtEveryStep(t *testing.T) {
 				if err != nil && !errors.Is(err, errFault) {
 					t.Fatal(err)
 				}
-				if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
+				if err == nil && len(*steps) >= n && !ignorableStep.MatchString((*steps)[n-1]) {
 					t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 				}
 				// The operation is done once it has fewer steps than the one that was to fail.
@@ -283,7 +284,7 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 		if err != nil && !errors.Is(err, errFault) {
 			t.Fatal(err)
 		}
-		if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
+		if err == nil && len(*steps) >= n && !ignorableStep.MatchString((*steps)[n-1]) {
 			t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 		}
 		// Remember the keys that the interrupted Init wrote.

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
@@ -22,8 +24,22 @@ func pull(t *testing.T, caller, responder *Samples) (fresh int) {
 	return pullWith(t, &Pull{}, caller, responder).Fresh
 }
 
-// pullWith runs one round of requests with p and returns the combined result.
-func pullWith(t *testing.T, p *Pull, caller, responder *Samples) (all Accepted) {
+// pullWith runs one round of requests with p and returns the combined result. It assumes that a purged origin was
+// evicted, and that one which overrides its purge has returned.
+func pullWith(t *testing.T, p *Pull, caller, responder *Samples) Accepted {
+	t.Helper()
+	return pullResolving(t, p, caller, responder, func(d Dispute) time.Time { return assumedEnd(d, sampleTime) })
+}
+
+func assumedEnd(d Dispute, now time.Time) (ended time.Time) {
+	if d.manifest.Purge {
+		return now
+	}
+	return ended
+}
+
+// pullResolving is like pullWith. endedAt returns when the membership of a disputed origin ended.
+func pullResolving(t *testing.T, p *Pull, caller, responder *Samples, endedAt func(Dispute) time.Time) (all Accepted) {
 	t.Helper()
 	for more := true; more; {
 		request, err := caller.Request(sampleTime, p, 56<<10)
@@ -32,6 +48,10 @@ func pullWith(t *testing.T, p *Pull, caller, responder *Samples) (all Accepted) 
 		testutil.NoError(t, err)
 		took, err := caller.Accept(sampleTime, p, items)
 		testutil.NoError(t, err)
+		for _, d := range slices.Concat(took.Purges, took.Overrides) {
+			all.Fresh += testutil.Must(caller.Resolve(sampleTime, d, endedAt(d)))
+		}
+		all.SwappedColumns = all.SwappedColumns || took.SwappedColumns
 		all.Fresh, all.Overrode, all.NoRoom = all.Fresh+took.Fresh, all.Overrode || took.Overrode, all.NoRoom || took.NoRoom
 		all.Dropped, all.Merged = all.Dropped+took.Dropped, all.Merged || took.Merged
 		more = took.More

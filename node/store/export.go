@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -72,8 +70,6 @@ func exportRecordSize(dimension int) int { return sha256.Size + 8 + dimension*va
 
 // startExport takes the snapshot, which the caller must close.
 func (s *Samples) startExport() (*export, error) {
-	header := ReadHeader(s.dir.path)
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if lists.Count(s.dir.snapshots, func(snap *snapshot) bool { return snap.purpose == forExport }) >= maxExports {
@@ -82,10 +78,10 @@ func (s *Samples) startExport() (*export, error) {
 
 	e := &export{}
 	err := s.locked("read samples", func(d *Dir) error {
-		return s.read(func(t *sampleTx) error {
+		return s.read(func(t *sampleTx) (err error) {
 			e.stat = t.stat
-			if header.describes(t) {
-				e.columns = header.Names
+			if e.columns, _, err = t.columns(t.stat.Dimension); err != nil {
+				return err
 			}
 
 			size := exportRecordSize(t.stat.Dimension)
@@ -95,27 +91,6 @@ func (s *Samples) startExport() (*export, error) {
 		})
 	})
 	return e, err
-}
-
-// describes reports whether h names the columns of the stored samples, rather than of some that were replaced.
-func (h Header) describes(t *sampleTx) bool {
-	if t.stat.Count == 0 || len(h.Names) != t.stat.Dimension {
-		return false
-	}
-	// Once the node's own samples are cleared, the names describe those of its peers.
-	if h.Sample == nil || t.stat.Received == t.stat.Count {
-		return true
-	}
-
-	var values []byte
-	for _, x := range h.Sample {
-		if x == 0 {
-			x = 0 // a load stores negative zero as zero
-		}
-		values = binary.BigEndian.AppendUint32(values, math.Float32bits(x))
-	}
-	key := sha256.Sum256(values)
-	return t.holds(key[:])
 }
 
 // next returns the next batch of samples, which is empty after the last one.

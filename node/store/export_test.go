@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"syscall"
 	"testing"
@@ -95,7 +94,10 @@ func TestExportOmitsALoadInProgress(t *testing.T) {
 	d := dirWithSamples(t, samples)
 	s := d.Samples()
 	names := slices.Repeat([]string{"x"}, len(samples[0]))
-	testutil.NoError(t, Header{Names: names, Sample: samples[0]}.Save(d.Path()))
+	naming := testutil.Must(s.Begin(now, LoadOptions{}))
+	testutil.NoError(t, naming.Add(samples[0]))
+	testutil.NoError(t, naming.NameColumns(names))
+	testutil.Must(naming.Commit())
 
 	s.limits.batch = 100 // so that the load can write before its commit
 	load := testutil.Must(s.Begin(now, LoadOptions{Replace: true}))
@@ -106,26 +108,6 @@ func TestExportOmitsALoadInProgress(t *testing.T) {
 		t.Errorf("got columns %q during a load, want %q", got.columns, names)
 	}
 	expectExport(t, s, samples, func() { testutil.Must(load.Commit()) })
-}
-
-func TestExportOmitsStaleColumnNames(t *testing.T) {
-	d := dirWithSamples(t, [][]float32{{0, 2}})
-	names := []string{"x", "y"}
-	for name, c := range map[string]struct {
-		header Header
-		want   []string
-	}{
-		"stored sample":   {Header{Names: names, Sample: []float32{0, 2}}, names},
-		"negative zero":   {Header{Names: names, Sample: []float32{float32(math.Copysign(0, -1)), 2}}, names},
-		"no sample":       {Header{Names: names}, names},
-		"replaced sample": {Header{Names: names, Sample: []float32{2, 0}}, nil},
-		"other dimension": {Header{Names: names[:1]}, nil},
-	} {
-		testutil.NoError(t, c.header.Save(d.Path()))
-		if got := testutil.Must(runExport(t.Context(), d.Samples(), nil)); !slices.Equal(got.columns, c.want) {
-			t.Errorf("%s: got columns %q, want %q", name, got.columns, c.want)
-		}
-	}
 }
 
 func TestExportDetectsDamage(t *testing.T) {

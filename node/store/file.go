@@ -3,6 +3,7 @@ package store
 import (
 	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -105,6 +106,24 @@ func (d *Dir) moveIntoPlace(temporary, name string, replace bool) error {
 		return err
 	}
 	return d.rename(temporary, name)
+}
+
+// linkOrCopy gives a file a second name, or copies it on a file system without links. It fails with fs.ErrExist if
+// that name is taken.
+func (d *Dir) linkOrCopy(name, second string) error {
+	if d.step("link %s", name) == nil && d.root.Link(name, second) == nil {
+		return nil
+	}
+
+	source, err := d.root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return d.writeAtomic(second, false, func(f *os.File) error {
+		_, err := io.Copy(f, source)
+		return err
+	})
 }
 
 // syncDir makes changes to the directory's entries durable, unless the file system cannot do that. The name of the

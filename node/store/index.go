@@ -84,6 +84,9 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if err := t.eachHeader(func(h manifest.Header, size int) { t.countManifest(h, size, +1) }); err != nil {
 		return err
 	}
+	for _, c := range t.namesByPrecedence() {
+		t.index.ManifestBytes += int64(len(c.encoded))
+	}
 
 	ownManifest, err := t.manifest(t.index.Owner)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -59,6 +60,9 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 		return err
 	}
 	if err := d.checkMembership(f.Genesis, f.Chain); err != nil {
+		return err
+	}
+	if err := d.archiveForeignSamples(f.Genesis, time.Now()); err != nil {
 		return err
 	}
 

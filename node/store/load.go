@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
@@ -35,6 +34,7 @@ type Load struct {
 	before    Stat
 	limit     int // of the store's samples when the load began
 	dimension int
+	columns   []string
 	number    uint64 // marks the stored samples of this load, which do not count yet
 	first     uint64 // the load's first serial number
 	err       error
@@ -120,14 +120,7 @@ func (l *Load) Add(sample []float32) error {
 	}
 	l.dimension = len(sample)
 
-	// A sample's key is the hash of its encoded values.
-	l.encoded = l.encoded[:0]
-	for _, x := range sample {
-		if x == 0 {
-			x = 0 // negative zero is the same value
-		}
-		l.encoded = binary.BigEndian.AppendUint32(l.encoded, math.Float32bits(x))
-	}
+	l.encoded = appendValues(l.encoded[:0], sample)
 	key := sha256.Sum256(l.encoded)
 	if !l.keys.add(key) {
 		l.Duplicate++
@@ -139,6 +132,16 @@ func (l *Load) Add(sample []float32) error {
 		l.err = l.spool.add(&key, l.encoded, l.s.batchSize(l.dimension))
 	}
 	return l.err
+}
+
+// NameColumns records the names of the columns, one for each value of the samples that were added. A node that keeps
+// earlier samples with names keeps those names.
+func (l *Load) NameColumns(names []string) error {
+	if len(names) != l.dimension {
+		return fmt.Errorf("got %d column names for samples of dimension %d", len(names), l.dimension)
+	}
+	l.columns = names
+	return nil
 }
 
 // checkLimit returns ErrFull unless the load may leave the node with that many own samples. A node that has more than
@@ -225,6 +228,11 @@ func (l *Load) decide(t *sampleTx, count int) error {
 	if err != nil {
 		return err
 	}
+	namesSerial := l.next
+	named := len(l.columns) > 0 && l.Added+l.Duplicate > 0
+	if named {
+		l.next++
+	}
 	// After a restore from a backup, peers may hold samples with the numbers between the manifest's
 	// version and this load. Only a replacing load deletes those.
 	live := own.Live.With(manifest.Run{From: own.Version, To: l.next})
@@ -235,6 +243,11 @@ func (l *Load) decide(t *sampleTx, count int) error {
 	// A load that adds nothing signs too, because peers may hold a deletion that the file has missed.
 	if l.opt.Replace || l.Added+l.Duplicate > 0 {
 		if err := t.signChange(l.next, live, l.opt.Replace); err != nil {
+			return err
+		}
+	}
+	if named {
+		if err := t.nameOwnColumns(namesSerial, l.columns); err != nil {
 			return err
 		}
 	}

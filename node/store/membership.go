@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -85,6 +86,9 @@ func (d *Dir) checkSubject(chain pki.Chain) error {
 // network, it replaces the chain. If it belongs to another, the error is ErrHasNetwork.
 func (d *Dir) SaveMembership(genesis pki.Genesis, chain pki.Chain) error {
 	err := d.checkMembership(genesis, chain)
+	if err == nil {
+		err = d.archiveForeignSamples(genesis, time.Now())
+	}
 	if err == nil {
 		err = d.update("membership", func(tx *bbolt.Tx) error { return putMembership(tx, genesis, chain) })
 	}

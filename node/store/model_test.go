@@ -237,7 +237,13 @@ func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) 
 	if err != nil {
 		return Accepted{}, err
 	}
-	return n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, limit)))
+	took, err := n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, limit)))
+	for _, d := range slices.Concat(took.Purges, took.Overrides) {
+		if err == nil {
+			_, err = n.dir.Samples().Resolve(m.now, d, assumedEnd(d, m.now))
+		}
+	}
+	return took, err
 }
 
 // settle replicates around a ring, so that most changes must be relayed.

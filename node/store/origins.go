@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -109,6 +110,17 @@ func (t *sampleTx) setManifest(m manifest.Manifest) error {
 	t.countManifest(m.Header, len(m.Encoded), +1)
 	t.index.Sweep = t.index.Sweep || len(old.Live.Minus(m.Live)) > 0
 	delete(t.manifests, m.Origin)
+
+	if c, ok := t.namesOf(m.Origin); ok && !m.Live.Has(c.serial) {
+		if err := t.deleteNames(m.Origin); err != nil {
+			return err
+		}
+	}
+	if !m.Purge {
+		if err := t.bucket(bucketUnchecked).Delete(m.Origin[:]); err != nil {
+			return err
+		}
+	}
 	return t.bucket(bucketManifests).Put(m.Origin[:], m.Encoded)
 }
 
@@ -161,22 +173,28 @@ func (t *sampleTx) ownSamples(serials manifest.Set) (samples []ownSample) {
 	return samples
 }
 
-// acceptManifest stores a peer's manifest if it is newer than the stored one. It leaves those that
-// depend on whether the origin is evicted for [sampleTx.resolve].
+// acceptManifest stores a peer's manifest if it is newer than the stored one. It records as disputes those that
+// depend on whether the origin is a member.
 func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Accepted) error {
 	held, err := t.manifest(m.Origin)
-	switch {
-	case err != nil || !m.Supersedes(held.Header):
+	if err != nil {
 		return err
-	// For another origin, a manifest that would override a purge is disputed, and so is a first purge that is far
-	// ahead of the clock.
-	case m.Origin != t.index.Owner && held.Purge != m.Purge && (held.Purge || isFarAhead(now, held, m)):
-		took.disputed = append(took.disputed, m)
+	}
+
+	newer, own := m.Supersedes(held.Header), m.Origin == t.index.Owner
+	overridesPurge := !own && held.Purge && !m.Purge && (newer || t.isUnchecked(m.Origin))
+	switch {
+	case overridesPurge:
+		if len(took.Overrides) < maxOverrides {
+			took.Overrides = append(took.Overrides, Dispute{m})
+		}
 		return nil
-	case isFarAhead(now, held, m):
+	case !newer, own && isFarAhead(now, held, m):
 		return nil
-	case m.Origin == t.index.Owner:
+	case own:
 		return t.acceptOwnManifest(now, held, m, took)
+	case m.Purge:
+		return t.acceptPurge(now, held, m, took)
 	}
 	return t.storeManifest(held, m, took)
 }
@@ -221,7 +239,7 @@ func (t *sampleTx) forgetManifests(except pki.ID) error {
 		}
 		t.countManifest(m.Header, m.size, -1)
 		delete(t.manifests, m.Origin)
-		err = t.bucket(bucketManifests).Delete(m.Origin[:])
+		err = errors.Join(t.deleteNames(m.Origin), t.bucket(bucketUnchecked).Delete(m.Origin[:]), t.bucket(bucketManifests).Delete(m.Origin[:]))
 	}
 	return err
 }

@@ -7,18 +7,25 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A purge is not signed, so a store applies one from a peer only if the origin's membership has ended. The store
+// cannot know that, and finding out can take seconds. It therefore returns the purge to its caller as a dispute.
+//
+// A purge of an origin for which the store has no manifest deletes nothing, and is stored unchecked. Otherwise, a new
+// node would never have the same hash as its peers, which keep the purges that earlier releases made of members. Such
+// a purge is disputed once a manifest of the origin arrives, even an older one.
+
 const (
 	// purgeSkew is how far a purge may be ahead of the clock. Without a limit, a purge with the highest
 	// version could never be overridden.
 	purgeSkew = 24 * time.Hour
 
-	// maxDisputes limits the disputes that one answer can cause. The next round brings the others again.
-	maxDisputes = 16
+	// maxOverrides limits the manifests in one answer that can dispute a purge. The next round brings the others again.
+	maxOverrides = 16
 )
 
-// Purge deletes the samples of another origin, here and on every peer that pulls from this node.
-// The zero ID selects the stored samples whose origin is unknown. Purge returns how many samples it
-// removed here.
+// Purge deletes the samples of another origin, here and on every peer that pulls from this node. The caller must have
+// checked that the origin's membership has ended. The zero ID selects the stored samples whose origin is unknown.
+// Purge returns how many samples it removed here.
 func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
 	return s.removing("purge data", now, func() error {
 		if origin.IsZero() {
@@ -38,6 +45,9 @@ func (t *sampleTx) purge(now time.Time, origin pki.ID) error {
 	if err != nil {
 		return err
 	}
+	if err := t.bucket(bucketUnchecked).Delete(origin[:]); err != nil {
+		return err
+	}
 	return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
 }
 
@@ -46,24 +56,69 @@ func isFarAhead(now time.Time, held, m manifest.Manifest) bool {
 	return m.Purge && m.Version > max(manifest.Clock(now.Add(purgeSkew)), held.Version)
 }
 
-// resolve decides on a disputed manifest: one that would override a purge, or a purge that is far
-// ahead. evicted is when the origin was evicted, or zero if it is a member.
-//
-// The purge of an evicted origin stands, unless it was overridden before the eviction. The node gives
-// it the version of the disputed manifest, so that it also wins on peers that only compare versions.
-func (t *sampleTx) resolve(now time.Time, m manifest.Manifest, evicted time.Time, took *Accepted) error {
-	held, err := t.manifest(m.Origin)
+// isUnchecked reports whether the store holds an unchecked purge of an origin.
+func (t *sampleTx) isUnchecked(origin pki.ID) bool {
+	return t.bucket(bucketUnchecked).Get(origin[:]) != nil
+}
+
+// acceptPurge handles a peer's purge of another origin that is newer than the stored manifest.
+func (t *sampleTx) acceptPurge(now time.Time, held, m manifest.Manifest, took *Accepted) error {
+	farAhead := isFarAhead(now, held, m)
 	switch {
-	case err != nil || !m.Supersedes(held.Header):
-		return err
-	// A purge that is far ahead is ignored, unless the origin is evicted and not yet purged.
-	case m.Purge && (evicted.IsZero() || held.Purge):
+	case held.Purge && farAhead:
 		return nil
-	case m.Purge:
-		// Accept the purge, but not its excessive version.
+	case held.Purge:
+		return t.storeManifest(held, m, took)
+	case held.Encoded != nil || farAhead:
+		took.Purges = append(took.Purges, Dispute{m})
+		return nil
+	}
+
+	if err := t.storeManifest(held, m, took); err != nil || t.bucket(bucketManifests).Get(m.Origin[:]) == nil {
+		return err // there may have been no space for it
+	}
+	return t.bucket(bucketUnchecked).Put(m.Origin[:], []byte{1})
+}
+
+// A Dispute is a peer's manifest whose effect depends on whether its origin is a member.
+type Dispute struct{ manifest manifest.Manifest }
+
+// Origin returns the node whose samples are at stake.
+func (d Dispute) Origin() pki.ID { return d.manifest.Origin }
+
+// Resolve decides a dispute. ended is when the origin was evicted or expired, or zero if it is a member. Resolve
+// returns how many samples it removed.
+func (s *Samples) Resolve(now time.Time, d Dispute, ended time.Time) (removed int, err error) {
+	if d.manifest.Purge && ended.IsZero() {
+		return 0, nil
+	}
+	const what = "resolve a purge"
+	return s.removing(what, now, func() error {
+		return s.write(what, now, func(t *sampleTx) error { return t.resolve(now, d.manifest, ended) })
+	})
+}
+
+// resolve decides on a new purge of a former member, or on a manifest that would override a purge.
+//
+// The purge of a former member stands, unless it was overridden before the membership ended. The node gives it the
+// version of the disputed manifest, so that it also wins on peers that only compare versions.
+func (t *sampleTx) resolve(now time.Time, m manifest.Manifest, ended time.Time) error {
+	held, err := t.manifest(m.Origin)
+	if err != nil {
+		return err
+	}
+
+	isMember := ended.IsZero()
+	signedAfterEnd := !isMember && (m.Version >= manifest.Clock(ended) || ended.After(now))
+	refutesUnchecked := !m.Purge && isMember && t.isUnchecked(m.Origin)
+	switch {
+	case refutesUnchecked: // m wins, whatever its version
+	case !m.Supersedes(held.Header):
+		return nil
+	case isFarAhead(now, held, m): // the purge counts, but not its excessive version
 		m = manifest.Purge(m.Origin, max(held.Version, manifest.Clock(now)))
-	case held.Purge && !evicted.IsZero() && (m.Version >= manifest.Clock(evicted) || evicted.After(now)):
+	case held.Purge && signedAfterEnd:
 		m = manifest.Purge(m.Origin, m.Version)
 	}
-	return t.storeManifest(held, m, took)
+	return t.storeManifest(held, m, &Accepted{})
 }

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/pki"
 )
 
-// pullKnowing pulls as a node that believes every origin was evicted at the given time.
+// pullKnowing pulls as a node that believes every origin was evicted at the given time, or is a member if that is zero.
 func pullKnowing(t *testing.T, evicted time.Time, caller, responder *Samples) {
 	t.Helper()
-	pullWith(t, &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return evicted, nil }}, caller, responder)
+	pullResolving(t, &Pull{}, caller, responder, func(Dispute) time.Time { return evicted })
 }
 
 // An evicted origin loads through a member that is cut off. The purge wins in any order of transfers,
@@ -64,11 +63,44 @@ func TestOverriddenPurgeStaysOverridden(t *testing.T) {
 	testutil.Must(away.Purge(sampleTime.Add(time.Minute), idOf(origin)))
 	loadAt(t, origin, 2*time.Minute, LoadOptions{}, randomSamples(2, 1))
 	pull(t, member, origin)
-	p := &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return sampleTime.Add(3 * time.Minute), nil }}
-	later := sampleTime.Add(time.Hour)
+	p, later := &Pull{}, sampleTime.Add(time.Hour)
 	for more := true; more; {
 		items := testutil.Must(member.Answer(later, testutil.Must(away.Request(later, p, 4096)), 56<<10))
-		more = testutil.Must(away.Accept(later, p, items)).More
+		took := testutil.Must(away.Accept(later, p, items))
+		for _, d := range took.Overrides {
+			testutil.Must(away.Resolve(later, d, sampleTime.Add(3*time.Minute)))
+		}
+		more = took.More
 	}
 	expectSampleCount(t, 11, away)
+}
+
+// A purge of a member deletes nothing on other nodes, and does not keep a new node from fetching its samples. A node
+// that has stored it, as release 0.8 does, keeps it.
+func TestPurgeOfAMemberIsIgnored(t *testing.T) {
+	var never time.Time
+	origin, holder, purger, newcomer := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t), emptyStore(t)
+	replicateInRing(t, origin, holder, purger)
+	testutil.Must(purger.Purge(sampleTime.Add(time.Minute), idOf(origin)))
+
+	pullKnowing(t, never, holder, purger)
+	pullKnowing(t, never, purger, holder)
+	expectSampleCount(t, 10, holder)
+	expectSampleCount(t, 0, purger)
+
+	pullKnowing(t, never, newcomer, purger)
+	if stat(t, newcomer).Hash != stat(t, purger).Hash {
+		t.Error("a new node does not converge with one that has stored a purge")
+	}
+	newcomer = reopen(t, newcomer)
+	pullKnowing(t, never, newcomer, holder)
+	pullKnowing(t, never, newcomer, purger)
+	expectSampleCount(t, 10, newcomer)
+
+	// Once the origin is evicted, the purge applies, and a holder that has missed it cannot undo it.
+	evicted, late := sampleTime.Add(time.Hour), emptyStore(t)
+	pullKnowing(t, evicted, newcomer, purger)
+	pullKnowing(t, evicted, late, newcomer)
+	pullKnowing(t, evicted, late, holder)
+	expectSampleCount(t, 0, newcomer, late)
 }

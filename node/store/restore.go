@@ -18,7 +18,6 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/tokens"
-	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -348,14 +347,10 @@ func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
 
 // mergeAdmissions adds the members that the same node has seen since the backup.
 func (r *restore) mergeAdmissions() error {
-	newer, _ := r.target.Admissions(r.genesis)
-	if !r.sameNode || len(newer.Records) == 0 {
+	if !r.sameNode || !r.target.hasAdmissionsOf(r.genesis) { // a damaged state.db does not show the target's network
 		return nil
 	}
-	// Reading verifies no signatures, and a damaged state.db does not show the target's network.
-	if _, err := wire.NewGate(r.genesis).VerifyChain(newer.Records[0].Chain.Bytes(), r.genesis); err != nil {
-		return nil //nolint:nilerr // the records belong to another network
-	}
+	newer, _ := r.target.Admissions(r.genesis)
 	saved, _ := r.staging.Admissions(r.genesis)
 	merged := admissions.Log{Records: slices.Concat(saved.Records, newer.Records), Since: max(saved.Since, newer.Since)}
 	if saved.Rewrite && newer.Rewrite { // neither is complete

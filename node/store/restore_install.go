@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -154,27 +153,12 @@ func (r *restore) keepPrevious(names []string) error {
 	r.Previous = previous.path
 
 	for _, name := range names {
-		if r.target.step("link %s", name) == nil && r.target.root.Link(name, filepath.Join(dir, name)) == nil {
-			continue
-		}
-		if err := copyFile(previous, r.target, name); err != nil {
+		if err := r.target.linkOrCopy(name, filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("keep the previous %s: %w", name, err)
 		}
 	}
 
 	return errors.Join(previous.syncDir(dir), r.target.syncDir(dir))
-}
-
-func copyFile(to, from *Dir, name string) error {
-	source, err := from.root.Open(name)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	return to.writeAtomic(name, false, func(f *os.File) error {
-		_, err := io.Copy(f, source)
-		return err
-	})
 }
 
 // placeMarker makes the marker the target's state.db, unless another process has put its own there.

@@ -106,7 +106,7 @@ func (t *sampleTx) begin() (err error) {
 
 // createBuckets creates the buckets that are missing, and the salt of the ranks if there is none yet.
 func (t *sampleTx) createBuckets() error {
-	for _, bucket := range []string{bucketReceived, bucketVersions, bucketLabels, bucketManifests, bucketQueue} {
+	for _, bucket := range []string{bucketReceived, bucketVersions, bucketLabels, bucketManifests, bucketQueue, bucketColumns, bucketUnchecked} {
 		if _, err := t.CreateBucketIfNotExists([]byte(bucket)); err != nil {
 			return err
 		}
@@ -131,13 +131,16 @@ func (t *sampleTx) end() error {
 	if err := t.setNumber(keyDeletions, t.deletions); err != nil {
 		return err
 	}
-	if err := t.setNumber(keyReceived, uint64(t.stat.Received)); err != nil { //nolint:gosec // at most MaxCapacity
-		return err
-	}
-	if err := put(t.Tx, bucketMeta, keySum, t.stat.Sum.AppendBinary(nil)); err != nil || !t.indexed {
+	if err := saveTotals(t.Tx, t.stat); err != nil || !t.indexed {
 		return err
 	}
 	return t.index.save(t.Tx)
+}
+
+// saveTotals stores the summary of the samples, and how many of them were received.
+func saveTotals(tx *bbolt.Tx, stat Stat) error {
+	received := binary.BigEndian.AppendUint64(nil, uint64(stat.Received)) //nolint:gosec // at most MaxCapacity
+	return errors.Join(put(tx, bucketMeta, keyReceived, received), put(tx, bucketMeta, keySum, stat.Sum.AppendBinary(nil)))
 }
 
 // publish updates what the store keeps in memory, once the transaction has committed.

@@ -47,6 +47,8 @@ const (
 	bucketQueue     = "queue"     // priority, position -> version, hash of a tombstone
 	bucketLabels    = "labels"    // hash -> label
 	bucketManifests = "manifests" // origin -> manifest
+	bucketColumns   = "columns"   // origin -> serial number, column names
+	bucketUnchecked = "unchecked" // origin -> 1, if its purge was stored without a check of its membership
 	bucketRelabels  = "relabels"  // hash -> new label; exists only during a load that relabels many samples
 
 	keyLoad      = "load"      // the number of the last committed load
@@ -205,6 +207,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 		s.inner = nil
 		return nil, errors.Join(err, d.closeState())
 	}
+	_ = s.importColumns(time.Now()) // the samples are usable without names, and the next start tries again
 	return d, nil
 }
 
@@ -407,6 +410,17 @@ func sampleOf(k, v []byte) ([]float32, error) {
 		return nil, damaged(bucketSamples, string(k), "sample does not match its hash")
 	}
 	return decodeValues(v[8:]), nil
+}
+
+// appendValues appends the encoded values of a sample, whose hash is its key.
+func appendValues(b []byte, sample []float32) []byte {
+	for _, x := range sample {
+		if x == 0 {
+			x = 0 // negative zero is the same value
+		}
+		b = binary.BigEndian.AppendUint32(b, math.Float32bits(x))
+	}
+	return b
 }
 
 func decodeValues(b []byte) []float32 {

@@ -46,11 +46,13 @@ const (
 	keyNumbers  = "numbers"
 	keyPorts    = "ports"
 	keyServices = "services"
+
+	keyArchivedSamples = "archived samples" // like keyArchived, for samples.db
 )
 
 // keys lists the keys allowed in each bucket. Buckets with a nil list have fixed-length keys.
 var keys = map[string][]string{
-	bucketMeta:         {keySchema, keyMember, keyArchived},
+	bucketMeta:         {keySchema, keyMember, keyArchived, keyArchivedSamples},
 	bucketNetwork:      {keyGenesis, keyChain},
 	bucketOwn:          {keyNumbers, keyPorts, keyServices},
 	bucketNominations:  nil,

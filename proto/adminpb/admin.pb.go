@@ -6318,7 +6318,10 @@ type LoadDataRequest struct {
 	// nothing.
 	Commit bool `protobuf:"varint,2,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Set in the first message to delete previously loaded samples that are not part of this load.
-	Replace       bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
+	Replace bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
+	// Optional in the last message: one name per dimension. A load that adds to samples with names
+	// keeps those names, and does not rearrange the values.
+	Columns       []string `protobuf:"bytes,4,rep,name=columns,proto3" json:"columns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6372,6 +6375,13 @@ func (x *LoadDataRequest) GetReplace() bool {
 		return x.Replace
 	}
 	return false
+}
+
+func (x *LoadDataRequest) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
 }
 
 type LoadDataResponse struct {
@@ -6533,11 +6543,14 @@ func (x *ClearDataResponse) GetRemoved() uint32 {
 }
 
 type PurgeDataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`    // Node ID. Set either origin or unknown.
-	Unknown       bool                   `protobuf:"varint,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // Selects the samples on this node whose origin is unknown.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Origin  string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`    // Node ID. Set either origin or unknown.
+	Unknown bool                   `protobuf:"varint,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // Selects the samples on this node whose origin is unknown.
+	// Needed unless this node may evict the origin, or for unknown, is a root. The founder key signs
+	// this node's ID and the origin's, which is zero for unknown, in the domain g2g/purge/v1.
+	FounderSignature []byte `protobuf:"bytes,3,opt,name=founder_signature,json=founderSignature,proto3" json:"founder_signature,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PurgeDataRequest) Reset() {
@@ -6582,6 +6595,13 @@ func (x *PurgeDataRequest) GetUnknown() bool {
 		return x.Unknown
 	}
 	return false
+}
+
+func (x *PurgeDataRequest) GetFounderSignature() []byte {
+	if x != nil {
+		return x.FounderSignature
+	}
+	return nil
 }
 
 type PurgeDataResponse struct {
@@ -6766,7 +6786,8 @@ type DataStatResponse struct {
 	Hash string `protobuf:"bytes,7,opt,name=hash,proto3" json:"hash,omitempty"`
 	// From DataStat, the same as Self.data_over_capacity. In the response to a load or its preview,
 	// true if the load displaces samples of other nodes because the store is full.
-	OverCapacity  bool `protobuf:"varint,8,opt,name=over_capacity,json=overCapacity,proto3" json:"over_capacity,omitempty"`
+	OverCapacity  bool     `protobuf:"varint,8,opt,name=over_capacity,json=overCapacity,proto3" json:"over_capacity,omitempty"`
+	Columns       []string `protobuf:"bytes,9,rep,name=columns,proto3" json:"columns,omitempty"` // As in ExportDataResponse. Only DataStat sets them.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6855,6 +6876,13 @@ func (x *DataStatResponse) GetOverCapacity() bool {
 		return x.OverCapacity
 	}
 	return false
+}
+
+func (x *DataStatResponse) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
 }
 
 type DrawDataRequest struct {
@@ -10721,11 +10749,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\" \n" +
 	"\x06Sample\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\x02R\x06values\"s\n" +
+	"\x06values\x18\x01 \x03(\x02R\x06values\"\x8d\x01\n" +
 	"\x0fLoadDataRequest\x12.\n" +
 	"\asamples\x18\x01 \x03(\v2\x14.g2g.admin.v1.SampleR\asamples\x12\x16\n" +
 	"\x06commit\x18\x02 \x01(\bR\x06commit\x12\x18\n" +
-	"\areplace\x18\x03 \x01(\bR\areplace\"\x96\x01\n" +
+	"\areplace\x18\x03 \x01(\bR\areplace\x12\x18\n" +
+	"\acolumns\x18\x04 \x03(\tR\acolumns\"\x96\x01\n" +
 	"\x10LoadDataResponse\x12\x14\n" +
 	"\x05added\x18\x01 \x01(\rR\x05added\x12\x1e\n" +
 	"\n" +
@@ -10736,10 +10765,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x10ClearDataRequest\x12\x1a\n" +
 	"\breceived\x18\x01 \x01(\bR\breceived\"-\n" +
 	"\x11ClearDataResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\rR\aremoved\"D\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\"q\n" +
 	"\x10PurgeDataRequest\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x18\n" +
-	"\aunknown\x18\x02 \x01(\bR\aunknown\"8\n" +
+	"\aunknown\x18\x02 \x01(\bR\aunknown\x12+\n" +
+	"\x11founder_signature\x18\x03 \x01(\fR\x10founderSignature\"8\n" +
 	"\x11PurgeDataResponse\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\rR\aremovedJ\x04\b\x02\x10\x03R\x03old\"\x14\n" +
 	"\x12DataOriginsRequest\"2\n" +
@@ -10747,7 +10777,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"DataOrigin\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"\x11\n" +
-	"\x0fDataStatRequest\"\xdd\x01\n" +
+	"\x0fDataStatRequest\"\xf7\x01\n" +
 	"\x10DataStatResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
 	"\tdimension\x18\x02 \x01(\rR\tdimension\x12\x14\n" +
@@ -10756,7 +10786,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06source\x18\x05 \x01(\tR\x06source\x12\x12\n" +
 	"\x04rate\x18\x06 \x01(\x04R\x04rate\x12\x12\n" +
 	"\x04hash\x18\a \x01(\tR\x04hash\x12#\n" +
-	"\rover_capacity\x18\b \x01(\bR\foverCapacity\"'\n" +
+	"\rover_capacity\x18\b \x01(\bR\foverCapacity\x12\x18\n" +
+	"\acolumns\x18\t \x03(\tR\acolumns\"'\n" +
 	"\x0fDrawDataRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\x13\n" +
 	"\x11ExportDataRequest\"\x92\x01\n" +

@@ -159,7 +159,7 @@ type AdminClient interface {
 	ClearData(ctx context.Context, in *ClearDataRequest, opts ...grpc.CallOption) (*ClearDataResponse, error)
 	// PreviewData returns what LoadData would do with the same messages, and changes nothing.
 	PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error)
-	// PurgeData deletes the samples that a retired or evicted node loaded, including their replicas.
+	// PurgeData deletes the samples that an evicted or expired node loaded, including their replicas.
 	PurgeData(ctx context.Context, in *PurgeDataRequest, opts ...grpc.CallOption) (*PurgeDataResponse, error)
 	// DataOrigins streams the nodes that loaded the stored samples, those with the most samples first.
 	DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error)
@@ -941,7 +941,7 @@ type AdminServer interface {
 	ClearData(context.Context, *ClearDataRequest) (*ClearDataResponse, error)
 	// PreviewData returns what LoadData would do with the same messages, and changes nothing.
 	PreviewData(grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]) error
-	// PurgeData deletes the samples that a retired or evicted node loaded, including their replicas.
+	// PurgeData deletes the samples that an evicted or expired node loaded, including their replicas.
 	PurgeData(context.Context, *PurgeDataRequest) (*PurgeDataResponse, error)
 	// DataOrigins streams the nodes that loaded the stored samples, those with the most samples first.
 	DataOrigins(*DataOriginsRequest, grpc.ServerStreamingServer[DataOrigin]) error

@@ -79,7 +79,7 @@ func (h roleHolders) of(entry string) roleHolders {
 func (h roleHolders) String() string {
 	var running, absent []string
 	for _, m := range h {
-		if m.State == "absent" {
+		if m.State == StateAbsent {
 			absent = append(absent, m.Label())
 		} else {
 			running = append(running, m.Label())

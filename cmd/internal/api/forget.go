@@ -115,7 +115,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 func (c *Client) absent(ctx context.Context, text string) (ids []string) {
 	list, _ := c.Admissions(ctx, text) // after an error the list is empty, and the caller reports the failed lookup
 	for _, m := range list.Members {
-		if m.State == "absent" && (m.Name == text || len(list.Members) == 1) {
+		if m.State == StateAbsent && (m.Name == text || len(list.Members) == 1) {
 			ids = append(ids, m.ID)
 		}
 	}

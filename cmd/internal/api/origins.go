@@ -6,11 +6,15 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// StateRunning is the state of an AdmissionView or OriginView whose node is up.
-const StateRunning = "running"
+// The states of an AdmissionView or OriginView whose node is a member.
+const (
+	StateRunning = "running"
+	StateAbsent  = "absent"
+)
 
 // OriginView describes a node that loaded some of the stored samples.
 type OriginView struct {
@@ -22,6 +26,9 @@ type OriginView struct {
 
 // Label returns the origin's name, or its short ID if the name is not known.
 func (v OriginView) Label() string { return cmp.Or(v.Name, cli.ShortID(v.ID), "(unknown)") }
+
+// IsMember reports whether the origin is known to be neither evicted nor expired.
+func (v OriginView) IsMember() bool { return v.State == StateRunning || v.State == StateAbsent }
 
 // OriginList holds the origins of a node's samples.
 type OriginList struct {
@@ -63,11 +70,11 @@ func (c *Client) Origins(ctx context.Context) (OriginList, error) {
 }
 
 // PurgeTarget finds the node that text names. Of several nodes with that name, such as a replaced
-// machine and its replacement, it selects the only one that is not running and has samples here.
+// machine and its replacement, it selects the only former member that has samples here.
 func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) (OriginView, error) {
 	text = spelling.FoldName(text)
 	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
-	if found := Matching(list.Origins, func(o OriginView) bool { return named(o) && o.State != StateRunning }); len(found) == 1 {
+	if found := Matching(list.Origins, func(o OriginView) bool { return named(o) && !o.IsMember() }); len(found) == 1 {
 		return found[0], nil
 	}
 	switch found := Matching(list.Members, named); len(found) {
@@ -84,4 +91,40 @@ func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) 
 	// As for a reinstatement, the node may be evicted, and an incomplete search will do.
 	peer, err := c.Member(ctx, text, ToReinstate)
 	return OriginView{ID: peer.ID}, err
+}
+
+// Purge deletes the samples of an origin, or those whose origin is unknown if its ID is empty. It returns how many
+// the node has removed. Unless founder is nil, that key authorizes the purge.
+func (c *Client) Purge(ctx context.Context, origin string, founder *pki.Identity) (removed int, err error) {
+	request := &adminpb.PurgeDataRequest{Origin: origin, Unknown: origin == ""}
+	if founder != nil {
+		if request.FounderSignature, err = c.signPurge(ctx, origin, founder); err != nil {
+			return 0, err
+		}
+	}
+	reply, err := c.RPC.PurgeData(ctx, request)
+	return int(reply.GetRemoved()), err
+}
+
+func (c *Client) signPurge(ctx context.Context, origin string, founder *pki.Identity) ([]byte, error) {
+	p, err := c.Picture(ctx)
+	if err != nil {
+		return nil, err
+	}
+	network, err := pki.ParseNetworkID(p.Self.Status.Network)
+	if err != nil {
+		return nil, err
+	}
+	node, err := pki.ParseID(p.Self.Status.ID)
+	if err != nil {
+		return nil, err
+	}
+
+	var originID pki.ID // zero for an unknown origin
+	if origin != "" {
+		if originID, err = pki.ParseID(origin); err != nil {
+			return nil, err
+		}
+	}
+	return pki.SignPurge(founder, network, node, originID)
 }

@@ -36,6 +36,8 @@ type dataView struct {
 	api.ReplicationView
 	Hash         string `json:"hash"`          // of the samples; empty if there is none
 	OverCapacity bool   `json:"over_capacity"` // only a running node can know
+
+	columns []string // nil if the names are unknown
 }
 
 // A loadedView is the result of a load.
@@ -81,7 +83,8 @@ type sampleStore interface {
 // A dataLoad is a load in progress. Its samples are stored only by Commit.
 type dataLoad interface {
 	Add(sample []float32) error
-	Commit() (loadedView, error)
+	// Commit stores the samples under the names of their columns, which may be nil.
+	Commit(columns []string) (loadedView, error)
 	Abort() error
 }
 

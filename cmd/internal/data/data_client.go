@@ -43,7 +43,7 @@ func (c nodeData) stat(ctx context.Context) (*adminpb.DataStatResponse, error) {
 func dataOf(s *adminpb.DataStatResponse) dataView {
 	return dataView{
 		Count: int(s.GetCount()), Dimension: int(s.GetDimension()), Bytes: s.GetBytes(), Received: int(s.GetReceived()),
-		Hash: s.GetHash(), OverCapacity: s.GetOverCapacity(),
+		Hash: s.GetHash(), OverCapacity: s.GetOverCapacity(), columns: s.GetColumns(),
 	}
 }
 
@@ -149,12 +149,14 @@ func (l *nodeLoad) Add(sample []float32) error {
 	if l.bytes < chunkBytes {
 		return nil
 	}
-	return l.send(false)
+	return l.send(&adminpb.LoadDataRequest{})
 }
 
-// send sends the buffered samples. If the node has ended the stream, send returns its reason.
-func (l *nodeLoad) send(commit bool) error {
-	err := l.stream.Send(&adminpb.LoadDataRequest{Samples: l.chunk, Commit: commit, Replace: l.replace})
+// send adds the buffered samples to a request, and sends it. If the node has ended the stream, send returns its reason.
+func (l *nodeLoad) send(request *adminpb.LoadDataRequest) error {
+	request.Samples = l.chunk
+	request.Replace = l.replace
+	err := l.stream.Send(request)
 	l.chunk, l.bytes = nil, 0
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
@@ -163,9 +165,9 @@ func (l *nodeLoad) send(commit bool) error {
 }
 
 // Commit sends the remaining samples, asks the node to commit, and returns its result.
-func (l *nodeLoad) Commit() (loadedView, error) {
+func (l *nodeLoad) Commit(columns []string) (loadedView, error) {
 	defer l.cancel()
-	if err := l.send(true); err != nil {
+	if err := l.send(&adminpb.LoadDataRequest{Commit: true, Columns: columns}); err != nil {
 		return loadedView{}, err
 	}
 	reply, err := l.stream.CloseAndRecv()

@@ -119,18 +119,14 @@ func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
 // A loadPlan is the options of a load, adjusted to the samples that the node already has.
 type loadPlan struct {
 	loadOptions
-	dir     string
 	before  dataView
 	appends bool // the node keeps samples that it loaded earlier
 }
 
 // planLoad finds the dimension and the column order that the input has to match.
-func planLoad(ctx context.Context, a *cli.App, d sampleStore, o loadOptions) (plan loadPlan, err error) {
+func planLoad(ctx context.Context, d sampleStore, o loadOptions) (plan loadPlan, err error) {
 	plan.loadOptions = o
 	if plan.before, err = d.Stat(ctx); err != nil {
-		return plan, err
-	}
-	if plan.dir, err = a.Dir(); err != nil {
 		return plan, err
 	}
 
@@ -139,7 +135,7 @@ func planLoad(ctx context.Context, a *cli.App, d sampleStore, o loadOptions) (pl
 		plan.Dimension = plan.before.Dimension // otherwise the load replaces the stored samples
 	}
 	if plan.appends || plan.before.Received > 0 {
-		plan.Order = storedColumns(ctx, d, plan.dir, plan.before)
+		plan.Order = plan.before.columns
 	}
 	return plan, nil
 }
@@ -156,9 +152,9 @@ func (p loadPlan) warnings(input dataset.Report) []string {
 		warnings = append(warnings, dimensionWarning(p.before, input.Dimension))
 	}
 
-	joinsPeerSamples := p.before.Received > 0 && !p.changesDimension(input) && store.ReadColumns(p.dir) != nil
+	joinsPeerSamples := p.before.Received > 0 && !p.changesDimension(input)
 	orderIsOpen := p.Order == nil && p.Columns == "" // neither stored names nor --columns decide it
-	if (p.appends || joinsPeerSamples) && orderIsOpen && columnNames(input.Columns) != nil {
+	if (p.appends || joinsPeerSamples) && orderIsOpen && columnNames(input) != nil {
 		warnings = append(warnings,
 			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
 	}
@@ -172,7 +168,7 @@ func (p loadPlan) warnings(input dataset.Report) []string {
 // loadData reads the samples in input, loads them into d, and prints the result. It loads nothing if any sample is
 // invalid, or if the user declines a change of dimension.
 func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o loadOptions) error {
-	plan, err := planLoad(ctx, a, d, o)
+	plan, err := planLoad(ctx, d, o)
 	if err != nil {
 		return err
 	}
@@ -183,7 +179,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	}
 	p := newProgress(a)
 	defer p.clear()
-	report, first, varied, err := readSamples(ctx, p, input, plan.Options, load)
+	report, first, err := readSamples(ctx, p, input, plan.Options, load)
 	if err != nil || report.Bad > 0 {
 		return errors.Join(readFailure(err, report, plan.Options), load.Abort())
 	}
@@ -200,7 +196,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		}
 	}
 
-	if result.loadedView, err = commitLoad(ctx, p, load, report.Samples, o.dryRun); err != nil {
+	if result.loadedView, err = commitLoad(ctx, p, load, report, o.dryRun); err != nil {
 		return err
 	}
 	warnIfDisplacing(a, &result)
@@ -210,29 +206,30 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
-
-	// Keep the stored column names only if the load appended to their samples under other names.
-	names := columnNames(report.Columns)
-	if !plan.appends || plan.Order == nil || slices.Equal(names, plan.Order) {
-		saveColumnNames(a, plan.dir, store.Header{Names: names, Sample: varied})
-	}
 	return printLoad(a, result, o)
 }
 
-// readSamples adds the samples of the input to load, and returns the first of them. It also returns, as varied,
-// the one of the first 100 samples that has the most distinct values. storedColumns later searches for that
-// sample, which is the least likely to recur in another column order.
+// columnNames returns the names of the columns, or nil unless each value has one. It also returns nil for a single column,
+// whose order cannot be wrong.
+func columnNames(input dataset.Report) []string {
+	names := cli.Map(input.Columns, func(c dataset.Column) string { return c.Name })
+	if len(names) < 2 || len(names) != input.Dimension || slices.Contains(names, "") {
+		return nil
+	}
+	return names
+}
+
+// readSamples adds the samples of the input to load, and returns the first of them.
 func readSamples(
 	ctx context.Context, p *progress, input io.Reader, o dataset.Options, load dataLoad,
-) (report dataset.Report, first, varied []float32, err error) {
+) (report dataset.Report, first []float32, err error) {
 	input, percentRead, err := meter(input)
 	if err != nil {
-		return report, nil, nil, err
+		return report, nil, err
 	}
 	p.step("reading the input")
 
 	n := 0
-	mostDistinct := 0
 	report, err = dataset.Read(input, o, func(sample []float32) error {
 		n++
 		if n == 1 {
@@ -242,32 +239,24 @@ func readSamples(
 			p.step("reading the input: %s%s", cli.Count(n, "sample"), percentRead())
 		}
 
-		if n <= 100 {
-			if distinct := len(slices.Compact(slices.Sorted(slices.Values(sample)))); distinct > mostDistinct {
-				varied = slices.Clone(sample)
-				mostDistinct = distinct
-			}
-		}
-
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
 		return load.Add(sample)
 	})
-	return report, first, varied, err
+	return report, first, err
 }
 
-// commitLoad commits a load of the given number of samples. That can take longer than reading them, so it has no
-// time limit.
-func commitLoad(ctx context.Context, p *progress, load dataLoad, samples int, dryRun bool) (loadedView, error) {
+// commitLoad commits the load of an input. That can take longer than reading it, so it has no time limit.
+func commitLoad(ctx context.Context, p *progress, load dataLoad, input dataset.Report, dryRun bool) (loadedView, error) {
 	defer p.clear()
 	if dryRun {
-		p.step("checking %s", cli.Count(samples, "sample"))
-		return load.Commit()
+		p.step("checking %s", cli.Count(input.Samples, "sample"))
+		return load.Commit(nil)
 	}
 
-	p.step("storing %s", cli.Count(samples, "sample"))
-	loaded, err := load.Commit()
+	p.step("storing %s", cli.Count(input.Samples, "sample"))
+	loaded, err := load.Commit(columnNames(input))
 	if err != nil && cli.CodeOf(err) == cli.ExitInterrupted {
 		// A node that has received the request to commit does not stop for its client.
 		return loaded, &cli.Failure{

@@ -9,7 +9,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/pki"
 )
 
 func dataOriginsCommand(a *cli.App) *cobra.Command {
@@ -48,26 +49,34 @@ type purgedView struct {
 func dataPurgeCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "purge PEER|--unknown",
-		Short: "Delete the samples of a retired or evicted node everywhere",
+		Short: "Delete the samples of an evicted or expired node everywhere",
 		Long: `Deletes the samples that PEER loaded. They are deleted on this node at once, on other members as
-they replicate, and on absent members when they return. Run the command on any running node that
-replicates samples. On a terminal, it asks for confirmation.
+they replicate, and on absent members when they return. The command asks for confirmation. Without a
+terminal, pass --yes.
 
-PEER must not be running; use "g2g data clear" on a node that is. A node always keeps the samples
-that it loaded, so they replicate again if PEER starts again without having been evicted. A sample
-that another node also loaded may be deleted too, until that node replicates it again.
+PEER must be evicted, or its membership must have expired. To delete the samples of a member, run
+"g2g data clear" there. A sample that another node also loaded may be deleted too, until that node
+replicates it again.
+
+Run the command on a node that replicates samples, and that PEER joined through, directly or
+indirectly. On any other such node, pass --founder-key. Without that authority, the command exits
+with status 4.
 
 With --unknown, the command instead deletes the samples whose origin is unknown. It covers those
-that this node stores. Running nodes that loaded them replicate them again.
+that this node stores, and needs a root, such as the first node, or --founder-key. Running nodes
+that loaded them replicate them again.
 
 PEER is a node name, an ID or a unique ID prefix. "g2g data origins" lists the candidates. Exits with
 status 5 if the peer is not found.`,
-		Example: "  g2g data purge node-d\n  g2g data purge --unknown --yes",
-		Args:    cobra.ArbitraryArgs,
+		Example: `  g2g data purge node-d
+  g2g data purge node-a --founder-key /media/key/founder.key
+  g2g data purge --unknown --yes`,
+		Args: cobra.ArbitraryArgs,
 	}
 
 	unknown := c.Flags().Bool("unknown", false, "delete the samples whose origin is unknown")
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	keyFile := local.FounderFlag(c)
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -78,9 +87,12 @@ status 5 if the peer is not found.`,
 		if len(args) != wantArgs {
 			return cli.WrongUsage("expected either one PEER or --unknown", `"g2g data origins" lists the nodes that loaded samples`)
 		}
+		if !*yes && !a.CanPrompt() {
+			return cli.WrongUsage("--yes is required when not running in a terminal", "to confirm the purge, add --yes")
+		}
 
 		var purged purgedView
-		err := api.Call(c.Context(), a, func(node *api.Client) error {
+		err := local.CallWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) error {
 			list, err := origins(c.Context(), a, node)
 			target := list.Unknown()
 			if err == nil && !*unknown {
@@ -88,7 +100,7 @@ status 5 if the peer is not found.`,
 			}
 
 			if err == nil {
-				purged, err = purge(c.Context(), a, node, target, a.CanPrompt() && !*yes)
+				purged, err = purge(c.Context(), a, node, target, founder, !*yes)
 			}
 			if remaining := list.Unknown().Samples; err == nil && !*unknown && remaining > 0 {
 				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(remaining, "sample"))
@@ -108,16 +120,18 @@ status 5 if the peer is not found.`,
 func origins(ctx context.Context, a *cli.App, node *api.Client) (api.OriginList, error) {
 	list, err := node.Origins(ctx)
 	if list.Gap != "" {
-		a.Warn("a node that seems absent may be running, and would then restore its samples after a purge: %s", list.Gap)
+		a.Warn("the names and states of the origins may be out of date: %s", list.Gap)
 	}
 	return list, err
 }
 
 // purge deletes the samples that target loaded, or those of unknown origin if target has no ID, and reports what
-// may keep or restore them. If confirm is true, it first asks the user. It refuses a target that is running.
-func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginView, confirm bool) (purgedView, error) {
-	if target.State == api.StateRunning {
-		return purgedView{}, cli.WrongUsage(fmt.Sprintf("cannot purge the samples of %s: it is running", target.Label()),
+// may keep or restore them. If confirm is true, it first asks the user. founder may be nil.
+func purge(
+	ctx context.Context, a *cli.App, node *api.Client, target api.OriginView, founder *pki.Identity, confirm bool,
+) (purgedView, error) {
+	if target.IsMember() {
+		return purgedView{}, cli.WrongUsage(fmt.Sprintf("cannot purge the samples of %s: it is still a member", target.Label()),
 			`run "g2g data clear" there, or evict it first`)
 	}
 
@@ -131,12 +145,12 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 		}
 	}
 
-	reply, err := node.RPC.PurgeData(ctx, &adminpb.PurgeDataRequest{Origin: target.ID, Unknown: target.ID == ""})
+	removed, err := node.Purge(ctx, target.ID, founder)
 	if err != nil {
 		return purgedView{}, err
 	}
 
-	purged := purgedView{ID: target.ID, Name: target.Name, Removed: int(reply.GetRemoved())}
+	purged := purgedView{ID: target.ID, Name: target.Name, Removed: removed}
 	if purged.Removed > 0 {
 		a.Note("%s removed here; peers remove theirs as they replicate", cli.Count(purged.Removed, "sample"))
 	} else {
@@ -146,15 +160,8 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 		a.Warn("this node is not connected to any peer, so the purge spreads only once it is")
 	}
 
-	if target.ID == "" {
-		if purged.Removed > 0 {
-			a.Note("any of these samples that a running node loaded will replicate again")
-		}
-		return purged, nil
-	}
-
-	if target.State == "absent" {
-		a.Note("%s is not evicted, so its samples return if it starts again", target.Label())
+	if target.ID == "" && purged.Removed > 0 {
+		a.Note("any of these samples that a running node loaded will replicate again")
 	}
 	return purged, nil
 }

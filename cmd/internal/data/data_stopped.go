@@ -54,8 +54,13 @@ type stoppedData struct{ samples *store.Samples }
 
 func (s stoppedData) Stat(context.Context) (dataView, error) {
 	stat, err := s.samples.Stat()
+	if err != nil {
+		return dataView{}, err
+	}
+	columns, err := s.samples.Columns()
 	return dataView{
 		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes, Received: stat.Received, Hash: hashText(stat.Hash),
+		columns: columns,
 	}, err
 }
 
@@ -95,7 +100,12 @@ type stoppedLoad struct {
 	commit func() (store.Stat, error) // ends early if the command is interrupted
 }
 
-func (l stoppedLoad) Commit() (loadedView, error) {
+func (l stoppedLoad) Commit(columns []string) (loadedView, error) {
+	if columns != nil {
+		if err := l.NameColumns(columns); err != nil {
+			return loadedView{}, errors.Join(err, l.Abort())
+		}
+	}
 	stat, err := l.commit()
 	return loadedView{
 		Added: l.Added, Duplicates: l.Duplicate, Removed: l.Removed, Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -80,7 +81,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
 	finishKeepFlags := e.addKeepFlags(c,
 		"proceed even if no member knows the peer, the members to keep or its removals cannot all be listed, or the table is nearly full")
-	keyFile := founderFlag(c)
+	keyFile := local.FounderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
 
@@ -94,7 +95,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		}
 
 		var result api.MembershipChangeView
-		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := local.CallWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = evict(c.Context(), a, node, e, founder)
 			return err
 		})
@@ -166,7 +167,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	}
 
 	// A script that is repeated after a rebuild must not evict the new member that has taken over the name.
-	confirmedByName := e.yes && !e.dryRun && peer.State != "absent"
+	confirmedByName := e.yes && !e.dryRun && peer.State != api.StateAbsent
 	if err == nil && peer.NameReused && (confirmedByName || e.reinstate) {
 		err = cli.WrongUsage(fmt.Sprintf("%q was the name of a former member, and now selects its replacement; nothing was evicted", e.peer),
 			"to evict the replacement, pass "+peer.ID)

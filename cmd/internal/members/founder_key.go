@@ -127,7 +127,7 @@ func verifyFounderKey(ctx context.Context, a *cli.App, file string) error {
 	}
 	// callWithKey compares the key with the node's admission chain, so it only remains to check that there is a
 	// chain.
-	return callWithKey(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
+	return local.CallWithKey(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
 		p, err := node.Picture(ctx)
 		if err != nil {
 			return err

@@ -66,7 +66,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&n.MayGrant, "may-grant", nil, "role that the nodes that join may grant (repeatable; '*' for all)")
 	cli.MustComplete(c, "role", complete.Roles(a))
 	cli.MustComplete(c, "may-grant", complete.Roles(a))
-	keyFile := founderFlag(c)
+	keyFile := local.FounderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
 
@@ -79,7 +79,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 		}
 
 		var issued api.IssuedTokenView
-		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := local.CallWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			issued, err = nominate(c.Context(), a, node, n, founder)
 			return err
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -61,7 +62,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&r.mayGrant, "may-grant", nil, "replace the roles that it may grant (repeatable; '*' for all, '' for none)")
 	none := c.Flags().Bool("none", false, "remove all roles, and the right to grant any unless --may-grant is given")
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
-	keyFile := founderFlag(c)
+	keyFile := local.FounderFlag(c)
 	r.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 
 	cli.MustComplete(c, "token", completeTokens(a))
@@ -86,7 +87,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 		}
 
 		var result api.MembershipChangeView
-		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := local.CallWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = setRoles(c.Context(), a, node, &r, founder)
 			return err
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -49,7 +50,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 	}
 
 	var o changeOptions
-	keyFile := founderFlag(c)
+	keyFile := local.FounderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	finishKeepFlags := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed, or the table is nearly full")
 	o.addFlags(c)
@@ -63,7 +64,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		}
 
 		var revoked revokedView
-		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := local.CallWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
 			return err
 		})

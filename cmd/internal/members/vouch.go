@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -37,7 +38,7 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		ValidArgsFunction: completeEvicted(a),
 	}
 
-	keyFile := founderFlag(c)
+	keyFile := local.FounderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	var o changeOptions
 	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
@@ -46,7 +47,7 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		var result api.MembershipChangeView
 		ctx := c.Context()
 		asks := a.CanPrompt() && !*yes
-		err := callWithKey(ctx, a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := local.CallWithKey(ctx, a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = vouch(ctx, a, node, args[0], &o, founder, asks)
 			return err
 		})

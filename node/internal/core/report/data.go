@@ -49,6 +49,20 @@ type DataStat struct {
 	Received  int   // how many of the samples came from peers
 }
 
+// SampleState complements [DataStat] for the admin API.
+type SampleState struct {
+	Hash         uint64   // 0 if there is none
+	Columns      []string // nil if the names are unknown
+	OverCapacity bool     // some samples may have no replica
+}
+
+// A Batch is a part of the input of a load.
+type Batch struct {
+	Samples [][]float32
+	Columns []string // the names of the columns, which may only come with or after the first sample
+	More    bool     // another batch follows
+}
+
 // Loaded is the result of loading samples.
 type Loaded struct {
 	Added      int      // number of new samples

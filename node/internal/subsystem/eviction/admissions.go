@@ -3,6 +3,7 @@ package eviction
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -63,18 +64,53 @@ func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admi
 	return report.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
-// EvictedAt returns when a node was evicted, or the zero time if it is not evicted. If the node seems
-// evicted, EvictedAt asks the network, because it may have joined again without this node's knowledge.
-func (e *Evictor) EvictedAt(ctx context.Context, id pki.ID) (time.Time, error) {
+// EndedAt returns when a node was evicted or its membership expired, or the zero time if neither is known. Unless
+// this node knows it as a member, EndedAt asks the network, because it may have joined again without this node's
+// knowledge.
+func (e *Evictor) EndedAt(ctx context.Context, id pki.ID) (time.Time, error) {
 	e.AwaitEvictions(ctx)
 	network, err := e.network(ctx, nil)
-	if err == nil && !network.EvictedAt(id).IsZero() {
+	if err == nil && (!network.Knows(id) || !network.EndedAt(id).IsZero()) {
 		network, err = e.network(ctx, e.AskAdmissions(ctx, id.String(), nil).Records)
 	}
 	if err != nil {
-		return time.Time{}, fmt.Errorf("check whether %s is evicted: %w", id.Short(), err)
+		return time.Time{}, fmt.Errorf("check whether %s is a member: %w", id.Short(), err)
 	}
-	return network.EvictedAt(id), nil
+	return network.EndedAt(id), nil
+}
+
+// AuthorizePurge returns when the membership of an origin ended. It fails unless this node may purge the origin's
+// samples, or founderSignature is the result of [pki.SignPurge].
+func (e *Evictor) AuthorizePurge(ctx context.Context, origin pki.ID, founderSignature []byte) (ended time.Time, err error) {
+	m, err := e.Self.Require()
+	if err != nil {
+		return ended, err
+	}
+	signer := e.Self.Identity.Key()
+	if len(founderSignature) > 0 {
+		if err := pki.VerifyPurge(m.Genesis, e.Self.ID(), origin, founderSignature); err != nil {
+			return ended, nodeerr.Also(err, nodeerr.ErrRefused)
+		}
+		signer = m.Genesis.Founder
+	}
+
+	e.AwaitEvictions(ctx)
+	var found lookup.Admissions
+	if !origin.IsZero() {
+		found = e.AskAdmissions(ctx, origin.String(), nil)
+	}
+	network, err := e.network(ctx, found.Records)
+	if err != nil {
+		return ended, err
+	}
+
+	switch err := network.CheckPurge(signer, origin); {
+	case errors.Is(err, access.ErrStillMember):
+		return ended, nodeerr.Also(err, nodeerr.ErrInvalid)
+	case err != nil:
+		return ended, nodeerr.Also(err, nodeerr.ErrRefused)
+	}
+	return network.EndedAt(origin), nil
 }
 
 // Audit checks the revocation records. If verify is true, it asks the network about their subjects.

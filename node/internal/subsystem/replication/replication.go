@@ -51,8 +51,12 @@ type Config struct {
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
 
-	// EvictedAt returns when a node was evicted, or the zero time if it is not evicted.
-	EvictedAt func(context.Context, pki.ID) (time.Time, error)
+	// EndedAt returns when a node was evicted or its membership expired, or the zero time if neither is known.
+	EndedAt func(context.Context, pki.ID) (time.Time, error)
+
+	// AuthorizePurge is like EndedAt, but fails unless this node, or the founder key with its signature, may purge the
+	// samples of that origin.
+	AuthorizePurge func(ctx context.Context, origin pki.ID, founderSignature []byte) (time.Time, error)
 }
 
 // A Replicator exchanges data with peers. It implements [transport.Giver], and is safe for

@@ -5,25 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/pki"
 )
 
-// maxEvictorLead is how far a purge may be postdated, so that it follows an eviction whose signer's clock is ahead
-// of this node's. Peers ignore a purge that is dated a day ahead.
-const maxEvictorLead = 12 * time.Hour
-
 // Load adds the batches of samples that next returns, atomically.
-func (r *Replicator) Load(
-	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
-) (loaded report.Loaded, err error) {
+func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (loaded report.Loaded, err error) {
 	if r.Life.Stopped.Reached() {
 		return loaded, nodeerr.ErrStopped
 	}
@@ -62,16 +53,23 @@ func (r *Replicator) Load(
 }
 
 // loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
-func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() ([][]float32, bool, error)) (more bool, err error) {
+func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (report.Batch, error)) (more bool, err error) {
 	defer r.Panics.Catch("load data: next", &err)
-	samples, more, err := next()
+	batch, err := next()
 	if err == nil {
 		err = ctx.Err()
 	}
-	for i := 0; err == nil && i < len(samples); i++ {
-		err = add(load, samples[i])
+	for i := 0; err == nil && i < len(batch.Samples); i++ {
+		err = add(load, batch.Samples[i])
 	}
-	return more, err
+	if err != nil || len(batch.Columns) == 0 {
+		return batch.More, err
+	}
+
+	if err := load.NameColumns(batch.Columns); err != nil {
+		return false, fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
+	}
+	return batch.More, nil
 }
 
 // add adds a sample to load. It validates the sample first, so that invalid input is not reported as a storage error.
@@ -88,43 +86,6 @@ func (r *Replicator) Clear(received bool) (removed int, err error) {
 		return 0, nodeerr.ErrStopped
 	}
 	removed, err = r.Dir.Samples().Clear(time.Now(), received)
-	return removed, orBusy(err)
-}
-
-// Purge deletes the samples of an origin that is not running, here and on all members.
-func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err error) {
-	m, err := r.Self.Require()
-	if err != nil {
-		return 0, fmt.Errorf("purge data: %w", err)
-	}
-	s, err := r.Self.Snapshot(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("purge data: %w", err)
-	}
-	if s.Evicted != "" {
-		return 0, fmt.Errorf("purge data: %w", nodeerr.NotMember(s.Evicted))
-	}
-
-	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
-	_, replicates := r.currentSource().(sampleSource)
-	switch {
-	case origin == r.Self.ID() || running:
-		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", nodeerr.ErrInvalid, origin.Short())
-	case !replicates || !m.Listening():
-		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
-			`use a server-mode node with signature.source = "data" and a data.rate above 0`, nodeerr.ErrInvalid)
-	}
-
-	evictedAt, err := r.EvictedAt(ctx, origin)
-	if err != nil {
-		return 0, fmt.Errorf("purge data: %w", err)
-	}
-	now := time.Now()
-	if evictedAt.After(now) && evictedAt.Sub(now) < maxEvictorLead {
-		now = evictedAt // a purge stands only if it is dated after the eviction
-	}
-
-	removed, err = r.Dir.Samples().Purge(now, origin)
 	return removed, orBusy(err)
 }
 
@@ -150,10 +111,14 @@ func (r *Replicator) Stat() (report.DataStat, error) {
 	return statOf(stat), err
 }
 
-// State returns the hash of the stored samples, and whether the network holds more than fit on a node.
-func (r *Replicator) State() (hash uint64, overCapacity bool, err error) {
+// State returns what describes the stored samples besides their number and size.
+func (r *Replicator) State() (report.SampleState, error) {
 	stat, err := r.Dir.Samples().Stat()
-	return stat.Hash, r.overCapacity.Load(), err
+	if err != nil {
+		return report.SampleState{}, err
+	}
+	columns, err := r.Dir.Samples().Columns()
+	return report.SampleState{Hash: stat.Hash, Columns: columns, OverCapacity: r.overCapacity.Load()}, err
 }
 
 func statOf(s store.Stat) report.DataStat {

@@ -32,6 +32,8 @@ type batchResult struct {
 	fresh  int  // the number of items that were new or deleted
 	more   bool // the peer has more to send in this round
 	larger bool // an item may not have fit in the batch
+
+	purges, overrides []store.Dispute // see [store.Accepted]
 }
 
 // badItems is the reason that a peer's items were rejected.
@@ -102,8 +104,7 @@ func (s sampleSource) request(_ context.Context, p *peerState) ([]byte, error) {
 	return have, orBusy(err)
 }
 
-func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) (batchResult, error) {
-	p.samples.EvictedAt = func(id pki.ID) (time.Time, error) { return s.EvictedAt(ctx, id) }
+func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (batchResult, error) {
 	took, err := s.Dir.Samples().Accept(time.Now(), &p.samples, items)
 	if errors.Is(err, store.ErrItems) {
 		return batchResult{}, badItems{err}
@@ -125,12 +126,18 @@ func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) 
 		s.warn("peers hold changes of this node that its samples.db had missed; keeping their samples and those loaded since",
 			"hint", "deleted samples may have returned; check the clock, and repeat any g2g data clear or load --replace")
 	}
+	if took.SwappedColumns {
+		s.warn("two nodes have loaded samples with the same column names in different orders, so their values are swapped",
+			"hint", "on one of them, run g2g data load --replace with the other's order in --columns")
+	}
 	if took.NoRoom {
 		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
 			"limit_bytes", store.MaxManifestBytes)
 	}
 
-	return batchResult{fresh: took.Fresh, more: took.More, larger: took.Stuck}, orBusy(err)
+	return batchResult{
+		fresh: took.Fresh, more: took.More, larger: took.Stuck, purges: took.Purges, overrides: took.Overrides,
+	}, orBusy(err)
 }
 
 func (s sampleSource) offer(_ context.Context, _ pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {

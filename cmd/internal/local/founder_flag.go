@@ -1,4 +1,4 @@
-package members
+package local
 
 import (
 	"context"
@@ -8,24 +8,23 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// founderFlag adds --founder-key to a command.
-func founderFlag(c *cobra.Command) *string {
+// FounderFlag adds --founder-key to a command.
+func FounderFlag(c *cobra.Command) *string {
 	return c.Flags().String("founder-key", "",
 		"sign with the founder key in this file (- for stdin); the key is not sent to the node")
 }
 
-// callWithKey is like api.Call, but also reads and checks the founder key in keyFile. If keyFile is
+// CallWithKey is like api.Call, but also reads and checks the founder key in keyFile. If keyFile is
 // empty, call receives a nil key, and the node signs with its own.
-func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api.Client, *pki.Identity) error) error {
+func CallWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api.Client, *pki.Identity) error) error {
 	if keyFile == "" {
 		return api.Call(ctx, a, func(node *api.Client) error { return call(node, nil) })
 	}
 
-	key, err := local.FounderKey(ctx, a, keyFile)
+	key, err := FounderKey(ctx, a, keyFile)
 	if err != nil {
 		return err
 	}
