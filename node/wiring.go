@@ -85,7 +85,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	n.replicator = replication.New(replication.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Panics: n.panics,
 		Settings: settings, NewRand: opt.newRand, Items: opt.Items, AddressesOf: n.queries.AddressesOf,
-		EndedAt: n.evictor.EndedAt, AuthorizePurge: n.evictor.AuthorizePurge,
+		EndOf: n.evictor.EndOf, AuthorizePurge: n.evictor.AuthorizePurge,
 	})
 
 	n.enroller = enroll.New(enroll.Config{

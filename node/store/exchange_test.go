@@ -7,7 +7,6 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,7 +47,7 @@ func pullResolving(t *testing.T, p *Pull, caller, responder *Samples, endedAt fu
 		testutil.NoError(t, err)
 		took, err := caller.Accept(sampleTime, p, items)
 		testutil.NoError(t, err)
-		for _, d := range slices.Concat(took.Purges, took.Overrides) {
+		for _, d := range took.Disputes {
 			all.Fresh += testutil.Must(caller.Resolve(sampleTime, d, endedAt(d)))
 		}
 		all.SwappedColumns = all.SwappedColumns || took.SwappedColumns

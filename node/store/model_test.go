@@ -238,7 +238,7 @@ func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) 
 		return Accepted{}, err
 	}
 	took, err := n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, limit)))
-	for _, d := range slices.Concat(took.Purges, took.Overrides) {
+	for _, d := range took.Disputes {
 		if err == nil {
 			_, err = n.dir.Samples().Resolve(m.now, d, assumedEnd(d, m.now))
 		}

@@ -185,9 +185,7 @@ func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Acce
 	overridesPurge := !own && held.Purge && !m.Purge && (newer || t.isUnchecked(m.Origin))
 	switch {
 	case overridesPurge:
-		if len(took.Overrides) < maxOverrides {
-			took.Overrides = append(took.Overrides, Dispute{m})
-		}
+		took.Disputes = append(took.Disputes, Dispute{m})
 		return nil
 	case !newer, own && isFarAhead(now, held, m):
 		return nil

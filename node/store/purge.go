@@ -14,14 +14,9 @@ import (
 // node would never have the same hash as its peers, which keep the purges that earlier releases made of members. Such
 // a purge is disputed once a manifest of the origin arrives, even an older one.
 
-const (
-	// purgeSkew is how far a purge may be ahead of the clock. Without a limit, a purge with the highest
-	// version could never be overridden.
-	purgeSkew = 24 * time.Hour
-
-	// maxOverrides limits the manifests in one answer that can dispute a purge. The next round brings the others again.
-	maxOverrides = 16
-)
+// purgeSkew is how far a purge may be ahead of the clock. Without a limit, a purge with the highest
+// version could never be overridden.
+const purgeSkew = 24 * time.Hour
 
 // Purge deletes the samples of another origin, here and on every peer that pulls from this node. The caller must have
 // checked that the origin's membership has ended. The zero ID selects the stored samples whose origin is unknown.
@@ -70,7 +65,7 @@ func (t *sampleTx) acceptPurge(now time.Time, held, m manifest.Manifest, took *A
 	case held.Purge:
 		return t.storeManifest(held, m, took)
 	case held.Encoded != nil || farAhead:
-		took.Purges = append(took.Purges, Dispute{m})
+		took.Disputes = append(took.Disputes, Dispute{m})
 		return nil
 	}
 
@@ -86,10 +81,13 @@ type Dispute struct{ manifest manifest.Manifest }
 // Origin returns the node whose samples are at stake.
 func (d Dispute) Origin() pki.ID { return d.manifest.Origin }
 
+// IsPurge reports whether the manifest is a new purge, rather than one that would override a stored purge.
+func (d Dispute) IsPurge() bool { return d.manifest.Purge }
+
 // Resolve decides a dispute. ended is when the origin was evicted or expired, or zero if it is a member. Resolve
 // returns how many samples it removed.
 func (s *Samples) Resolve(now time.Time, d Dispute, ended time.Time) (removed int, err error) {
-	if d.manifest.Purge && ended.IsZero() {
+	if d.IsPurge() && ended.IsZero() {
 		return 0, nil
 	}
 	const what = "resolve a purge"

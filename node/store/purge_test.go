@@ -67,7 +67,7 @@ func TestOverriddenPurgeStaysOverridden(t *testing.T) {
 	for more := true; more; {
 		items := testutil.Must(member.Answer(later, testutil.Must(away.Request(later, p, 4096)), 56<<10))
 		took := testutil.Must(away.Accept(later, p, items))
-		for _, d := range took.Overrides {
+		for _, d := range took.Disputes {
 			testutil.Must(away.Resolve(later, d, sampleTime.Add(3*time.Minute)))
 		}
 		more = took.More

@@ -35,8 +35,8 @@ a container or over SSH use "g2g founder-key export" instead.
 
 The command exits with status 1 if the data directory already belongs to a network. To abandon that
 network, pass --force and --yes. The command then archives the old founder key, state and g2g.toml.
-The node keeps its identity. Tokens that the node issued stop working, except for standing
-(reusable) tokens.`
+The node keeps its identity, and only the samples that it loaded itself. Tokens that the node issued
+stop working, except for standing (reusable) tokens.`
 
 // NewInitCommand returns the init command.
 func NewInitCommand(a *cli.App) *cobra.Command {

@@ -40,8 +40,8 @@ of its eviction when peers reject it, so the command usually cannot detect the e
 node.
 
 If the node belongs to a different network, the command fails unless you pass --leave-network. The
-node then archives the old network's founder key, if it has it. Tokens that the node issued stop
-working, except for standing (reusable) tokens.
+node then archives the old network's founder key, if it has it, and the samples of its former peers.
+Tokens that the node issued stop working, except for standing (reusable) tokens.
 
 With --founder-key and --at, the node needs no token and joins as a root. Like the first node, a root
 can admit members and grant every role in its own branch. Its identity must never have been a member.

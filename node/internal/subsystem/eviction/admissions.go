@@ -64,19 +64,18 @@ func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admi
 	return report.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
-// EndedAt returns when a node was evicted or its membership expired, or the zero time if neither is known. Unless
-// this node knows it as a member, EndedAt asks the network, because it may have joined again without this node's
-// knowledge.
-func (e *Evictor) EndedAt(ctx context.Context, id pki.ID) (time.Time, error) {
+// EndOf returns the end of a node's membership. Unless this node knows it as a member, EndOf asks the network, because
+// it may have joined again without this node's knowledge.
+func (e *Evictor) EndOf(ctx context.Context, id pki.ID) (access.End, error) {
 	e.AwaitEvictions(ctx)
 	network, err := e.network(ctx, nil)
-	if err == nil && (!network.Knows(id) || !network.EndedAt(id).IsZero()) {
+	if err == nil && (!network.Knows(id) || !network.EndOf(id).At.IsZero()) {
 		network, err = e.network(ctx, e.AskAdmissions(ctx, id.String(), nil).Records)
 	}
 	if err != nil {
-		return time.Time{}, fmt.Errorf("check whether %s is a member: %w", id.Short(), err)
+		return access.End{}, fmt.Errorf("check whether %s is a member: %w", id.Short(), err)
 	}
-	return network.EndedAt(id), nil
+	return network.EndOf(id), nil
 }
 
 // AuthorizePurge returns when the membership of an origin ended. It fails unless this node may purge the origin's
@@ -110,7 +109,7 @@ func (e *Evictor) AuthorizePurge(ctx context.Context, origin pki.ID, founderSign
 	case err != nil:
 		return ended, nodeerr.Also(err, nodeerr.ErrRefused)
 	}
-	return network.EndedAt(origin), nil
+	return network.EndOf(origin).At, nil
 }
 
 // Audit checks the revocation records. If verify is true, it asks the network about their subjects.

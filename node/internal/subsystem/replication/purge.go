@@ -16,11 +16,17 @@ const (
 	// of this node's. Peers ignore a purge that is dated a day ahead.
 	maxEvictorLead = 12 * time.Hour
 
+	// maxOverrides limits the manifests in one answer that can dispute a purge. The next round brings the others again.
+	maxOverrides = 16
+
 	// maxPendingPurges limits the purges from peers that wait for their origins to be evicted. Peers send the others again.
 	maxPendingPurges = 1024
 
 	// maxPurgeDelay limits the growing delay between two checks of a pending purge, each of which can ask all members.
 	maxPurgeDelay = time.Minute
+
+	// maxLookup limits how long one such check delays the transfers.
+	maxLookup = 10 * time.Second
 
 	// purgeRetention is how long a purge stays pending after a peer last sent it. A node asks its peers at least hourly.
 	purgeRetention = 2 * time.Hour
@@ -77,8 +83,16 @@ type pendingPurge struct {
 
 // acceptDisputes queues the new purges of an answer, and decides on the manifests that would override a purge. The
 // latter cannot wait, because the next answer may bring their samples.
-func (f *fetcher) acceptDisputes(ctx context.Context, purges, overrides []store.Dispute) {
-	for _, d := range purges {
+func (f *fetcher) acceptDisputes(ctx context.Context, disputes []store.Dispute) {
+	overrides := 0
+	for _, d := range disputes {
+		if !d.IsPurge() {
+			if overrides++; overrides <= maxOverrides {
+				f.resolve(ctx, d) // after a failure, the next round brings the manifest again
+			}
+			continue
+		}
+
 		p := f.purges[d.Origin()]
 		if p == nil && len(f.purges) < maxPendingPurges {
 			p = &pendingPurge{delay: pollEvery}
@@ -88,10 +102,6 @@ func (f *fetcher) acceptDisputes(ctx context.Context, purges, overrides []store.
 			p.dispute = d
 			p.received = time.Now()
 		}
-	}
-
-	for _, d := range overrides {
-		f.resolve(ctx, d) // after a failure, the next round brings the manifest again
 	}
 }
 
@@ -121,14 +131,19 @@ func (f *fetcher) applyPurges(ctx context.Context) {
 	}
 }
 
-// resolve has the store decide a dispute, and reports whether it has done so for an origin whose membership has ended.
+// resolve has the store decide a dispute, and reports whether it has done so for an origin that is proven to be a
+// former member.
 func (f *fetcher) resolve(ctx context.Context, d store.Dispute) (ended bool) {
-	endedAt, err := f.EndedAt(ctx, d.Origin())
-	if err == nil {
-		_, err = f.Dir.Samples().Resolve(time.Now(), d, endedAt)
+	lookupCtx, cancel := context.WithTimeout(ctx, maxLookup)
+	defer cancel()
+	end, err := f.EndOf(lookupCtx, d.Origin())
+
+	// Deleting samples needs proof. Less is enough to keep a purge, which a later round can still override.
+	if err == nil && (end.Proven || !d.IsPurge()) {
+		_, err = f.Dir.Samples().Resolve(time.Now(), d, end.At)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrLoading) {
 		f.warn("failed to apply a purge from a peer", "origin", d.Origin().Short(), "error", err)
 	}
-	return err == nil && !endedAt.IsZero()
+	return err == nil && end.Proven
 }

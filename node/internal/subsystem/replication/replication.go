@@ -23,6 +23,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -51,11 +52,11 @@ type Config struct {
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
 
-	// EndedAt returns when a node was evicted or its membership expired, or the zero time if neither is known.
-	EndedAt func(context.Context, pki.ID) (time.Time, error)
+	// EndOf returns the end of a node's membership.
+	EndOf func(context.Context, pki.ID) (access.End, error)
 
-	// AuthorizePurge is like EndedAt, but fails unless this node, or the founder key with its signature, may purge the
-	// samples of that origin.
+	// AuthorizePurge returns when the membership of an origin ended. It fails unless this node, or the founder key with
+	// its signature, may purge the origin's samples.
 	AuthorizePurge func(ctx context.Context, origin pki.ID, founderSignature []byte) (time.Time, error)
 }
 

@@ -33,7 +33,7 @@ type batchResult struct {
 	more   bool // the peer has more to send in this round
 	larger bool // an item may not have fit in the batch
 
-	purges, overrides []store.Dispute // see [store.Accepted]
+	disputes []store.Dispute
 }
 
 // badItems is the reason that a peer's items were rejected.
@@ -135,9 +135,7 @@ func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (b
 			"limit_bytes", store.MaxManifestBytes)
 	}
 
-	return batchResult{
-		fresh: took.Fresh, more: took.More, larger: took.Stuck, purges: took.Purges, overrides: took.Overrides,
-	}, orBusy(err)
+	return batchResult{fresh: took.Fresh, more: took.More, larger: took.Stuck, disputes: took.Disputes}, orBusy(err)
 }
 
 func (s sampleSource) offer(_ context.Context, _ pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {

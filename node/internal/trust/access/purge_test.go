@@ -21,28 +21,30 @@ func TestCheckPurge(t *testing.T) {
 	w.Now = w.Now.Add(10 * 365 * 24 * time.Hour)
 
 	// Any member can sign a record that names a node whose chain nobody knows.
-	named, unheardOf := testutil.Identity("named").ID(), testutil.Identity("unheard of").ID()
+	named, proven := testutil.Identity("named").ID(), testutil.Identity("proven").ID()
 	w.do(sibling, Request{Peer: named, Force: true})
+	w.do(root, Request{Peer: proven, Force: true})
 
 	for name, c := range map[string]struct {
 		signer *member
 		origin pki.ID
 		want   error
 	}{
-		"evicted, by its parent":            {parent, evicted.ID(), nil},
-		"evicted, by a root above it":       {root, evicted.ID(), nil},
-		"evicted, by the founder key":       {founderKey, evicted.ID(), nil},
-		"evicted, by another member":        {sibling, evicted.ID(), ErrNotAbove},
-		"expired, by the token's issuer":    {parent, expired.ID(), nil},
-		"expired, by another member":        {sibling, expired.ID(), ErrNotAbove},
-		"absent":                            {founderKey, absent.ID(), ErrStillMember},
-		"running":                           {root, sibling.ID(), ErrStillMember},
-		"without any record":                {founderKey, unheardOf, ErrStillMember},
-		"without a chain, by a root":        {root, named, nil},
-		"without a chain, by its evictor":   {sibling, named, ErrNotAbove},
-		"unknown origin, by a root":         {root, pki.ID{}, nil},
-		"unknown origin, by the founder":    {founderKey, pki.ID{}, nil},
-		"unknown origin, by another member": {parent, pki.ID{}, ErrNotAbove},
+		"evicted, by its parent":             {parent, evicted.ID(), nil},
+		"evicted, by a root above it":        {root, evicted.ID(), nil},
+		"evicted, by the founder key":        {founderKey, evicted.ID(), nil},
+		"evicted, by another member":         {sibling, evicted.ID(), ErrNotAbove},
+		"expired, by the token's issuer":     {parent, expired.ID(), nil},
+		"expired, by another member":         {sibling, expired.ID(), ErrNotAbove},
+		"absent":                             {founderKey, absent.ID(), ErrStillMember},
+		"running":                            {root, sibling.ID(), ErrStillMember},
+		"without any record":                 {founderKey, testutil.Identity("nobody").ID(), ErrStillMember},
+		"without a chain, by a root":         {root, proven, nil},
+		"named only by another member":       {root, named, ErrStillMember},
+		"without a chain, by another member": {sibling, proven, ErrNotAbove},
+		"unknown origin, by a root":          {root, pki.ID{}, nil},
+		"unknown origin, by the founder":     {founderKey, pki.ID{}, nil},
+		"unknown origin, by another member":  {parent, pki.ID{}, ErrNotAbove},
 	} {
 		if got := New(w.Facts).CheckPurge(w.keyOf(c.signer), c.origin); !errors.Is(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
