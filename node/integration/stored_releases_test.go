@@ -209,7 +209,9 @@ func (s *storedNetwork) checkFiles() {
 	dir := testutil.Must(store.Open(path))
 	defer dir.Close()
 	if s.columns {
-		expectSameSet(s.t, "column names", testutil.Must(dir.Samples().Columns()), []string{"u", "v"})
+		names, _, err := dir.Samples().Columns()
+		testutil.NoError(s.t, err)
+		expectSameSet(s.t, "column names", names, []string{"u", "v"})
 	}
 
 	genesis, _, _, err := dir.Membership()

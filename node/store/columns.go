@@ -1,13 +1,13 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
@@ -135,25 +135,23 @@ func (t *sampleTx) acceptNames(c columnNames, took *Accepted) error {
 	return err
 }
 
-// Columns returns the names of the columns of the stored samples. It returns nil if no origin has named them, or if
-// two origins have a name in different positions.
-func (s *Samples) Columns() (names []string, err error) {
+// Columns returns the names of the columns of the stored samples: this node's own, or else the oldest. They are nil
+// if no origin has any. swapped reports that another origin has one of them in another position.
+func (s *Samples) Columns() (names []string, swapped bool, err error) {
 	err = s.use("read column names", func(*Dir) error {
 		return s.read(func(t *sampleTx) (err error) {
-			names, _, err = t.columns(t.stat.Dimension)
+			names, swapped, err = t.columns(t.stat.Dimension)
 			return err
 		})
 	})
-	return names, err
+	return names, swapped, err
 }
 
-// columns returns the names for samples of a dimension: this node's own, or else the oldest. If another origin has
-// one of them in another position, it instead reports that the columns are swapped.
+// columns is like [Samples.Columns] for the samples of a dimension.
 func (t *sampleTx) columns(dimension int) (names []string, swapped bool, err error) {
-	positions := map[string]int{}
-	var compared [][]byte // most origins have the same names, and a manifest is slow to verify
+	compared := map[string]bool{} // most origins have the same names, and a manifest is slow to verify
 	for _, c := range t.namesByPrecedence() {
-		if slices.ContainsFunc(compared, func(other []byte) bool { return bytes.Equal(other, c.encoded) }) {
+		if compared[string(c.encoded)] {
 			continue
 		}
 		live, err := t.isLive(c.label)
@@ -163,25 +161,32 @@ func (t *sampleTx) columns(dimension int) (names []string, swapped bool, err err
 		if !live {
 			continue
 		}
-		compared = append(compared, c.encoded)
+		compared[string(c.encoded)] = true
 
-		candidate := c.decode()
-		if len(candidate) != dimension {
-			continue
-		}
-		if names == nil {
+		switch candidate := c.decode(); {
+		case len(candidate) != dimension:
+		case names == nil:
 			names = candidate
-			for position, name := range names {
-				positions[name] = position
-			}
-		}
-		for position, name := range candidate {
-			if _, known := positions[name]; known && names[position] != name {
-				return nil, true, nil
-			}
+		case ColumnsSwapped(names, candidate):
+			return names, true, nil
 		}
 	}
 	return names, false, nil
+}
+
+// ColumnsSwapped reports whether two lists of the same length have a name in different positions. Like a load, it
+// ignores case.
+func ColumnsSwapped(a, b []string) bool {
+	inA := map[string]bool{}
+	for _, name := range a {
+		inA[strings.ToLower(name)] = true
+	}
+	for position, name := range b {
+		if inA[strings.ToLower(name)] && !strings.EqualFold(a[position], name) {
+			return true
+		}
+	}
+	return false
 }
 
 // namesByPrecedence returns the stored names: this node's own first, and then the others from the oldest on.

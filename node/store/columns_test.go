@@ -22,12 +22,10 @@ func loadNamed(t *testing.T, s *Samples, opt LoadOptions, value float32, names .
 	testutil.Must(l.Commit())
 }
 
+// expectColumns checks the names with which the stores export their samples.
 func expectColumns(t *testing.T, want []string, stores ...*Samples) {
 	t.Helper()
 	for i, s := range stores {
-		if got := testutil.Must(s.Columns()); !slices.Equal(got, want) {
-			t.Errorf("store %d has the columns %.60q, want %.60q", i, strings.Join(got, ","), strings.Join(want, ","))
-		}
 		if got := testutil.Must(runExport(t.Context(), s, nil)).columns; !slices.Equal(got, want) {
 			t.Errorf("store %d exports the columns %.60q, want %.60q", i, strings.Join(got, ","), strings.Join(want, ","))
 		}
@@ -38,7 +36,7 @@ func expectColumns(t *testing.T, want []string, stores ...*Samples) {
 func TestColumnNamesFollowTheirSamples(t *testing.T) {
 	for seed := range modelHistories() {
 		random := rand.New(rand.NewPCG(seed, 5))
-		stores := []*Samples{emptyStore(t), emptyStore(t), emptyStore(t)} // the last one never loads
+		stores := []*Samples{emptyStore(t), emptyStore(t), openDir(t, t.TempDir()).Samples()} // the last one never loads
 		var own [2][]string
 		for step := range 30 {
 			i := random.IntN(len(own))
@@ -74,7 +72,7 @@ func TestColumnNamesFollowTheirSamples(t *testing.T) {
 func TestSwappedColumnsAreReported(t *testing.T) {
 	a, swapped, renamed := emptyStore(t), emptyStore(t), emptyStore(t)
 	loadNamed(t, a, LoadOptions{}, 1, "x", "y")
-	loadNamed(t, swapped, LoadOptions{}, 2, "y", "x")
+	loadNamed(t, swapped, LoadOptions{}, 2, "Y", "X")
 	loadNamed(t, renamed, LoadOptions{}, 3, "u", "v")
 
 	if pullWith(t, &Pull{}, renamed, a).SwappedColumns {
@@ -84,6 +82,27 @@ func TestSwappedColumnsAreReported(t *testing.T) {
 	if !pullWith(t, &Pull{}, swapped, a).SwappedColumns {
 		t.Error("swapped names were not reported")
 	}
+
+	// Further loads must still follow the node's own order.
+	if names, reported, err := swapped.Columns(); !slices.Equal(names, []string{"Y", "X"}) || !reported || err != nil {
+		t.Errorf("Columns = %q, %v, %v; want the node's own names, and that they are swapped", names, reported, err)
+	}
+}
+
+// A node that has lost samples.db gets its names back with its samples, and takes both to another network.
+func TestOwnColumnNamesReturnFromPeers(t *testing.T) {
+	d, peer := foundedDir(t), emptyStore(t)
+	loadNamed(t, d.Samples(), LoadOptions{}, 1, "x", "y")
+	loadAt(t, peer, 0, LoadOptions{}, [][]float32{{2, 3}})
+	pull(t, peer, d.Samples())
+	testutil.NoError(t, d.Close())
+	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), SamplesFile)))
+
+	d = openDir(t, d.Path())
+	pull(t, d.Samples(), peer)
+	testutil.Must(d.Archive(now))
+	expectSampleCount(t, 1, d.Samples())
+	expectColumns(t, []string{"x", "y"}, d.Samples())
 }
 
 // Names that do not fit beside their manifest take another request. Names that fit in no message stay on their origin.

@@ -78,10 +78,14 @@ func (s *Samples) startExport() (*export, error) {
 
 	e := &export{}
 	err := s.locked("read samples", func(d *Dir) error {
-		return s.read(func(t *sampleTx) (err error) {
+		return s.read(func(t *sampleTx) error {
 			e.stat = t.stat
-			if e.columns, _, err = t.columns(t.stat.Dimension); err != nil {
+			names, swapped, err := t.columns(t.stat.Dimension)
+			if err != nil {
 				return err
+			}
+			if !swapped { // no header would be right for all samples
+				e.columns = names
 			}
 
 			size := exportRecordSize(t.stat.Dimension)

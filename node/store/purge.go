@@ -84,6 +84,18 @@ func (d Dispute) Origin() pki.ID { return d.manifest.Origin }
 // IsPurge reports whether the manifest is a new purge, rather than one that would override a stored purge.
 func (d Dispute) IsPurge() bool { return d.manifest.Purge }
 
+// IsObsolete reports whether the store has since received a manifest that is at least as new as a disputed purge.
+func (s *Samples) IsObsolete(d Dispute) (obsolete bool, err error) {
+	err = s.use("read manifest", func(*Dir) error {
+		return s.read(func(t *sampleTx) error {
+			held, err := t.manifest(d.Origin())
+			obsolete = !d.manifest.Supersedes(held.Header)
+			return err
+		})
+	})
+	return obsolete, err
+}
+
 // Resolve decides a dispute. ended is when the origin was evicted or expired, or zero if it is a member. Resolve
 // returns how many samples it removed.
 func (s *Samples) Resolve(now time.Time, d Dispute, ended time.Time) (removed int, err error) {

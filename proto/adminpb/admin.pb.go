@@ -6786,10 +6786,13 @@ type DataStatResponse struct {
 	Hash string `protobuf:"bytes,7,opt,name=hash,proto3" json:"hash,omitempty"`
 	// From DataStat, the same as Self.data_over_capacity. In the response to a load or its preview,
 	// true if the load displaces samples of other nodes because the store is full.
-	OverCapacity  bool     `protobuf:"varint,8,opt,name=over_capacity,json=overCapacity,proto3" json:"over_capacity,omitempty"`
-	Columns       []string `protobuf:"bytes,9,rep,name=columns,proto3" json:"columns,omitempty"` // As in ExportDataResponse. Only DataStat sets them.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OverCapacity bool `protobuf:"varint,8,opt,name=over_capacity,json=overCapacity,proto3" json:"over_capacity,omitempty"`
+	// The column names that a load should follow: this node's own, or else the oldest. Only DataStat
+	// sets them.
+	Columns        []string `protobuf:"bytes,9,rep,name=columns,proto3" json:"columns,omitempty"`
+	SwappedColumns bool     `protobuf:"varint,10,opt,name=swapped_columns,json=swappedColumns,proto3" json:"swapped_columns,omitempty"` // True if another origin has one of those names in another position.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DataStatResponse) Reset() {
@@ -6885,6 +6888,13 @@ func (x *DataStatResponse) GetColumns() []string {
 	return nil
 }
 
+func (x *DataStatResponse) GetSwappedColumns() bool {
+	if x != nil {
+		return x.SwappedColumns
+	}
+	return false
+}
+
 type DrawDataRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Number of samples, from 1 to 1000; defaults to 1.
@@ -6970,7 +6980,7 @@ type ExportDataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Number of samples that follow.
 	Dimension     uint32                 `protobuf:"varint,2,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	Columns       []string               `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"` // One name per dimension, or none if the node does not know them.
+	Columns       []string               `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"` // One name per dimension, or none if they are unknown or swapped.
 	Samples       []*Sample              `protobuf:"bytes,4,rep,name=samples,proto3" json:"samples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10777,7 +10787,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"DataOrigin\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"\x11\n" +
-	"\x0fDataStatRequest\"\xf7\x01\n" +
+	"\x0fDataStatRequest\"\xa0\x02\n" +
 	"\x10DataStatResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
 	"\tdimension\x18\x02 \x01(\rR\tdimension\x12\x14\n" +
@@ -10787,7 +10797,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04rate\x18\x06 \x01(\x04R\x04rate\x12\x12\n" +
 	"\x04hash\x18\a \x01(\tR\x04hash\x12#\n" +
 	"\rover_capacity\x18\b \x01(\bR\foverCapacity\x12\x18\n" +
-	"\acolumns\x18\t \x03(\tR\acolumns\"'\n" +
+	"\acolumns\x18\t \x03(\tR\acolumns\x12'\n" +
+	"\x0fswapped_columns\x18\n" +
+	" \x01(\bR\x0eswappedColumns\"'\n" +
 	"\x0fDrawDataRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\x13\n" +
 	"\x11ExportDataRequest\"\x92\x01\n" +

@@ -37,7 +37,14 @@ type dataView struct {
 	Hash         string `json:"hash"`          // of the samples; empty if there is none
 	OverCapacity bool   `json:"over_capacity"` // only a running node can know
 
-	columns []string // nil if the names are unknown
+	columns        []string // nil if the names are unknown
+	swappedColumns bool     // another origin has one of those names in another position
+}
+
+// swappedWarning is for a node whose swappedColumns is set.
+func (v dataView) swappedWarning() string {
+	return "the samples of another node have the same columns in another order than " + abbreviate(cli.Map(v.columns, cli.Printable)) +
+		"; to correct that, load them there again with --replace and --columns"
 }
 
 // A loadedView is the result of a load.
@@ -199,7 +206,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 			case len(whyLocal) > 0:
 				a.Warn("the deletion does not replicate, because %s", strings.Join(whyLocal, " and "))
 			case stopped:
-				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
+				a.Note(`peers keep their copies until this node runs again; if it never will, evict it and use "g2g data purge"`)
 			}
 
 			return cli.WriteObject(a.Out, f.Value, struct {

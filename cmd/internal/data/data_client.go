@@ -43,7 +43,7 @@ func (c nodeData) stat(ctx context.Context) (*adminpb.DataStatResponse, error) {
 func dataOf(s *adminpb.DataStatResponse) dataView {
 	return dataView{
 		Count: int(s.GetCount()), Dimension: int(s.GetDimension()), Bytes: s.GetBytes(), Received: int(s.GetReceived()),
-		Hash: s.GetHash(), OverCapacity: s.GetOverCapacity(), columns: s.GetColumns(),
+		Hash: s.GetHash(), OverCapacity: s.GetOverCapacity(), columns: s.GetColumns(), swappedColumns: s.GetSwappedColumns(),
 	}
 }
 

@@ -17,8 +17,9 @@ The output shows the samples as they were when the command started. A running no
 and replicate data in the meantime. Nodes that hold the same samples print them in the same order,
 which is not the order in which they were loaded.
 
-The CSV starts with a header if a file with column names was loaded on this node. Column names do not
-replicate. If "g2g data load" would mistake the names for data, the command warns and omits them.
+The CSV starts with a header if any node has loaded a file with column names. The command warns and
+omits it if nodes have loaded the columns in different orders, or if "g2g data load" would mistake
+the names for data.
 
 If the export fails or is interrupted, the command reports that the output is incomplete and exits
 with a nonzero status. Check that status, because incomplete CSV can look like a complete file.`
@@ -59,6 +60,9 @@ func exportData(ctx context.Context, a *cli.App, d sampleStore, format string) e
 	if e.encoder.omittedHeader {
 		a.Warn("the output has no header, because g2g data load would not recognize these column names as one: %s",
 			abbreviate(cli.Map(e.encoder.columns, cli.Printable)))
+	}
+	if stat, err := d.Stat(ctx); err == nil && stat.swappedColumns {
+		a.Warn("%s", stat.swappedWarning())
 	}
 	if e.count == 0 {
 		a.Note("the node has no samples, so there is nothing to export")

@@ -159,6 +159,16 @@ func (p loadPlan) warnings(input dataset.Report) []string {
 			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
 	}
 
+	// Without --columns, the input has been rearranged. A replacement may be what corrects a wrong order.
+	names := columnNames(input)
+	if p.Columns != "" && !p.replace && len(names) == len(p.Order) && store.ColumnsSwapped(p.Order, names) {
+		warnings = append(warnings,
+			"--columns selects another order than that of the earlier samples, which is "+abbreviate(cli.Map(p.Order, cli.Printable)))
+	}
+	if p.before.swappedColumns && !p.replace {
+		warnings = append(warnings, p.before.swappedWarning())
+	}
+
 	if len(p.whyLocal) > 0 {
 		warnings = append(warnings, "the samples stay on this node and do not replicate, because "+strings.Join(p.whyLocal, " and "))
 	}

@@ -57,10 +57,10 @@ func (s stoppedData) Stat(context.Context) (dataView, error) {
 	if err != nil {
 		return dataView{}, err
 	}
-	columns, err := s.samples.Columns()
+	columns, swapped, err := s.samples.Columns()
 	return dataView{
 		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes, Received: stat.Received, Hash: hashText(stat.Hash),
-		columns: columns,
+		columns: columns, swappedColumns: swapped,
 	}, err
 }
 

@@ -51,9 +51,10 @@ type DataStat struct {
 
 // SampleState complements [DataStat] for the admin API.
 type SampleState struct {
-	Hash         uint64   // 0 if there is none
-	Columns      []string // nil if the names are unknown
-	OverCapacity bool     // some samples may have no replica
+	Hash           uint64   // 0 if there is none
+	Columns        []string // nil if the names are unknown
+	SwappedColumns bool     // another origin has one of those names in another position
+	OverCapacity   bool     // some samples may have no replica
 }
 
 // A Batch is a part of the input of a load.

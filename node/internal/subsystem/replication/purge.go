@@ -117,7 +117,8 @@ func (f *fetcher) applyPurges(ctx context.Context) {
 			continue
 		}
 
-		if now.Sub(p.received) > purgeRetention || f.resolve(ctx, p.dispute) {
+		obsolete, _ := f.Dir.Samples().IsObsolete(p.dispute) // resolve reports a damaged store
+		if obsolete || now.Sub(p.received) > purgeRetention || f.resolve(ctx, p.dispute) {
 			delete(f.purges, origin)
 			continue
 		}

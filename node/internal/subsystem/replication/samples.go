@@ -117,8 +117,8 @@ func (r *Replicator) State() (report.SampleState, error) {
 	if err != nil {
 		return report.SampleState{}, err
 	}
-	columns, err := r.Dir.Samples().Columns()
-	return report.SampleState{Hash: stat.Hash, Columns: columns, OverCapacity: r.overCapacity.Load()}, err
+	columns, swapped, err := r.Dir.Samples().Columns()
+	return report.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.overCapacity.Load()}, err
 }
 
 func statOf(s store.Stat) report.DataStat {

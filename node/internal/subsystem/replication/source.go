@@ -128,7 +128,7 @@ func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (b
 	}
 	if took.SwappedColumns {
 		s.warn("two nodes have loaded samples with the same column names in different orders, so their values are swapped",
-			"hint", "on one of them, run g2g data load --replace with the other's order in --columns")
+			"hint", "run g2g data load --replace on one of them, with the other's order in --columns; g2g data export on each names its order")
 	}
 	if took.NoRoom {
 		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",

@@ -58,7 +58,7 @@ func (n *Network) CheckPurge(signer pki.Key, origin pki.ID) error {
 	case l != nil && !n.hasAuthority(signer, l):
 		return fmt.Errorf("%s %w%s", n.label(origin), ErrNotAbove, n.whereToRun(l))
 	case l == nil && !n.isRootOrFounder(signer):
-		return Refusal("the admission of the origin is unknown; run this on a root, such as the first node, or pass --founder-key FILE")
+		return Refusal("this node cannot prove that the origin joined through it; run this on a root, such as the first node, or pass --founder-key FILE")
 	}
 	return nil
 }
