@@ -12,6 +12,9 @@ import (
 	"unicode"
 )
 
+// maxSpan limits the bytes of a record whose quoted cells span lines, each of which can have MaxRecord bytes.
+const maxSpan = 4 * MaxRecord
+
 // A table is the source for delimited text.
 type table struct {
 	text      *bufio.Reader
@@ -33,6 +36,9 @@ func (t *table) next() (record, error) {
 			return record{}, t.err
 		}
 		r, lineCount := t.split(t.ahead[0], t.quoting != QuotingNone)
+		if lineCount == 0 {
+			return record{}, recordTooLong(t.line+1, "if quotes are ordinary characters, use --quoting none")
+		}
 		if lineCount > 1 && t.quoting == "" {
 			r, lineCount = t.checkSpan(r, lineCount)
 		}
@@ -67,7 +73,7 @@ func (t *table) peek(i int) bool {
 
 // split returns the record that starts with text, and its number of lines. If quotes is set, cells may
 // be quoted and continue on later lines, so text must be t.ahead[0]. A quote has a meaning only if it
-// opens a cell and its counterpart ends it.
+// opens a cell and its counterpart ends it. The number of lines is 0 if the record is too large.
 func (t *table) split(text string, quotes bool) (r record, lines int) {
 	if !quotes || !strings.Contains(text, `"`) {
 		if t.separator == ' ' {
@@ -78,12 +84,16 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 
 	text = t.trim(text)
 	lines = 1
+	size := len(text)
 	for more := true; more; {
 		var cell, unquoted string
 		if inner, opens := strings.CutPrefix(text, `"`); opens {
 			content, after, end, closed := t.unquote(inner, lines)
 			switch trailing, _, _ := t.cutCell(after); {
 			case closed && strings.TrimSpace(trailing) == "":
+				for _, line := range t.ahead[lines:end] {
+					size += len(line) + 1
+				}
 				cell = content
 				text = after
 				lines = end
@@ -95,6 +105,9 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 
 		unquoted, text, more = t.cutCell(text)
 		r.cells = append(r.cells, cell+strings.TrimSpace(unquoted))
+		if size > maxSpan || len(r.cells) > MaxRecord {
+			return record{}, 0
+		}
 	}
 	return r, lines
 }

@@ -14,13 +14,14 @@ import (
 // values is the source for JSON. Its records are arrays or objects, either in sequence or within an
 // array. The keys of objects name the columns.
 type values struct {
-	text    *bufio.Reader
-	line    int
-	names   []string
-	column  map[string]int
-	closed  bool // new keys no longer become columns
-	depth   int  // of the open arrays around the records
-	inArray bool // the records are elements of an array
+	text     *bufio.Reader
+	line     int
+	names    []string
+	column   map[string]int
+	closed   bool // new keys no longer become columns
+	selected bool // the user has chosen the columns, so the data of new keys is not wanted
+	depth    int  // of the open arrays around the records
+	inArray  bool // the records are elements of an array
 }
 
 // next returns the next JSON array or object as a record. Malformed JSON yields a record with a
@@ -196,7 +197,7 @@ func (v *values) object(text string) (cells []string, problem string) {
 			v.column[name] = len(v.names)
 			v.names = append(v.names, name)
 			cells = append(cells, scalar(value))
-		case holdsData(scalar(value)):
+		case !v.selected && holdsData(scalar(value)):
 			// The key is not a column. An extra cell makes the row too wide, so its data is not dropped silently.
 			cells = append(cells, scalar(value))
 		}
