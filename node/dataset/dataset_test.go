@@ -190,7 +190,11 @@ func TestReadRefuses(t *testing.T) {
 	}{
 		"":                            {want: "the input is empty"},
 		"\n\n":                        {want: "the input is empty"},
-		"x,y\n":                       {want: `no numeric columns found; line 1 starts with "x y"`},
+		"x,y\n":                       {want: "the input has only a header, and no rows"},
+		"# none\nx1;x2\n":             {want: "the input has only a header, and no rows"},
+		",0,1,2\n":                    {want: "the input has only a header, and no rows"},
+		"x,y,z\n":                     {options: Options{Columns: "x,y"}, want: "the input has only a header, and no rows"},
+		"a|1|2\n":                     {want: `no numeric columns found; line 1 starts with "a|1|2"`},
 		"0,25\n0,5\n":                 {want: "cannot tell whether commas separate columns or mark decimals"},
 		"price\n0,25\n0,5\n":          {want: "cannot tell whether commas separate columns or mark decimals"},
 		"1,2.5,3\n":                   {options: Options{Dimension: 2}, want: "3 columns of numbers, but the existing samples have dimension 2"},

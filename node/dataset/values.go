@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
@@ -164,7 +166,7 @@ func array(text string) (cells []string, problem string) {
 		return strings.Split(inner, ","), ""
 	}
 	var list []json.RawMessage
-	if err := json.Unmarshal([]byte(text), &list); err != nil {
+	if err := json.Unmarshal([]byte(quoteNonFinite(text)), &list); err != nil {
 		return nil, notJSON(err)
 	}
 	return lists.Map(list, scalar), ""
@@ -172,7 +174,7 @@ func array(text string) (cells []string, problem string) {
 
 // object converts a JSON object to cells, with each value in the column of its key.
 func (v *values) object(text string) (cells []string, problem string) {
-	d := json.NewDecoder(strings.NewReader(text))
+	d := json.NewDecoder(strings.NewReader(quoteNonFinite(text)))
 	if _, err := d.Token(); err != nil {
 		return nil, notJSON(err)
 	}
@@ -197,12 +199,45 @@ func (v *values) object(text string) (cells []string, problem string) {
 			v.column[name] = len(v.names)
 			v.names = append(v.names, name)
 			cells = append(cells, scalar(value))
-		case !v.selected && holdsData(scalar(value)):
+		case !v.selected && isUnexpected(scalar(value)):
 			// The key is not a column. An extra cell makes the row too wide, so its data is not dropped silently.
 			cells = append(cells, scalar(value))
 		}
 	}
 	return cells, ""
+}
+
+// nonFinite lists the words that Python writes for the numbers that JSON lacks.
+var nonFinite = []string{"NaN", "Infinity", "-Infinity"}
+
+// quoteNonFinite turns the nonFinite words outside strings into strings. The decoder accepts those, and they become the
+// same cells as in a table.
+func quoteNonFinite(text string) string {
+	if !strings.Contains(text, "NaN") && !strings.Contains(text, "Infinity") {
+		return text
+	}
+
+	var valid strings.Builder
+	copied := 0
+	inString := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case inString && c == '\\':
+			i++ // the escaped character may be a quote
+		case !inString:
+			found := slices.IndexFunc(nonFinite, func(word string) bool { return strings.HasPrefix(text[i:], word) })
+			if found >= 0 {
+				valid.WriteString(text[copied:i])
+				valid.WriteString(strconv.Quote(nonFinite[found]))
+				copied = i + len(nonFinite[found])
+				i = copied - 1
+			}
+		}
+	}
+	valid.WriteString(text[copied:])
+	return valid.String()
 }
 
 func notJSON(err error) string { return "invalid JSON: " + err.Error() }
