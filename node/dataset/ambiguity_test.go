@@ -6,37 +6,45 @@ import (
 	"testing"
 )
 
-// Each input has two interpretations. The warning names the option that selects the second.
+// Each input has two readings, and is refused. The options in the hint select them, in this order.
 func TestAmbiguousTables(t *testing.T) {
-	for _, c := range []struct {
-		text   string
-		taken  string // the samples that are read by default
-		option string // what the warning advises
-		other  string // the samples that are read with that option
-	}{
-		{"gate 4\t5\t9\ngate 6\t8\t2\n", "[[5 9] [8 2]]", "--sep space", "[[4 5 9] [6 8 2]]"},
-		{"a 0.5\t1.5\nb 2.5\t3.5\n", "[[0.5 1.5] [2.5 3.5]]", "--sep tab", "[[1.5] [3.5]]"},
-		{"city,1990,2000\nRome,5,8\n", "[[1990 2000] [5 8]]", "--header", "[[5 8]]"},
-		{"400,450,500\n0.5,1.5,1\n", "[[400 450 500] [0.5 1.5 1]]", "--header", "[[0.5 1.5 1]]"},
-		{",0.05,0.5\nA,1.5,2\n", "[[0.05 0.5] [1.5 2]]", "--header", "[[1.5 2]]"},
-		{"nm,400,410.5,433\nA,0.5,1,2\n", "[[400 410.5 433] [0.5 1 2]]", "--header", "[[0.5 1 2]]"},
-		{"x;y\n2.500;7\n", "[[2.5 7]]", "--decimal comma", "[[2500 7]]"},
-		{"0,1,2\n7,4,9\n", "[[7 4 9]]", "--no-header", "[[0 1 2] [7 4 9]]"},
-		{"0\n0.5\n2\n", "[[0.5] [2]]", "--no-header", "[[0] [0.5] [2]]"},
-		{"x\ty\n2,500\t7\n", "[[2.5 7]]", "--decimal point", "[[2500 7]]"},
-		{"x;y\n2.500;7\n40;3\n", "[[2.5 7] [40 3]]", "--decimal comma", "[[2500 7] [40 3]]"},
-		{"\"a\t0.5\nb\"\t1.5\nc\t2\n", "[[0.5] [1.5] [2]]", "--quoting csv", "[[1.5] [2]]"},
-		{"\"a,0.5\nb\",1.5\nc,2\n", "[[1.5] [2]]", "--quoting none", "[[0.5] [1.5] [2]]"},
+	for text, want := range map[string]string{
+		"gate 4\t5\t9\ngate 6\t8\t2\n":     "[[[5 9] [8 2]] [[4 5 9] [6 8 2]]]",
+		"a 0.5\t1.5\nb 2.5\t3.5\n":         "[[[0.5 1.5] [2.5 3.5]] [[1.5] [3.5]]]",
+		"city,1990,2000\nRome,5,8\n":       "[[[5 8]] [[1990 2000] [5 8]]]",
+		"400,450,500\n0.5,1.5,1\n":         "[[[0.5 1.5 1]] [[400 450 500] [0.5 1.5 1]]]",
+		",0.05,0.5\nA,1.5,2\n":             "[[[1.5 2]] [[0.05 0.5] [1.5 2]]]",
+		"nm,400,410.5,433\nA,0.5,1,2\n":    "[[[0.5 1 2]] [[400 410.5 433] [0.5 1 2]]]",
+		"0,1,2\n7,4,9\n":                   "[[[7 4 9]] [[0 1 2] [7 4 9]]]",
+		"0\n0.5\n2\n":                      "[[[0.5] [2]] [[0] [0.5] [2]]]",
+		"x;y\n2.500;7\n":                   "[[[2.5 7]] [[2500 7]]]",
+		"x\ty\n2,500\t7\n":                 "[[[2.5 7]] [[2500 7]]]",
+		"x;y\n2.500;7\n40;3\n":             "[[[2.5 7] [40 3]] [[2500 7] [40 3]]]",
+		"\"a\t0.5\nb\"\t1.5\nc\t2\n":       "[[[1.5] [2]] [[0.5] [1.5] [2]]]",
+		"\"a,0.5\nb\",1.5\nc,2\n":          "[[[1.5] [2]] [[0.5] [1.5] [2]]]",
+		"My data\n48 0.5 1\n17 2 3\n":      "[[[0.5 1] [2 3]] [[48 0.5 1] [17 2 3]]]",
+		"1 2\n7 0.5 1\n4 2 3\n":            "[[[0.5 1] [2 3]] [[7 0.5 1] [4 2 3]]]",
+		"x,y,place\n0.5,1,\"52.5,13.4\"\n": "[[[52.5 13.4]] [[0.5 1]]]",
+
+		// The second reading of these needs a change to the input.
+		"Title\ncity,1990,2000\nRome,5,8\n":          "[[[1990 2000] [5 8]]]",
+		"name x y\nroom 12 5 7\nroom 13 6 8\n":       "[[[12 5 7] [13 6 8]]]",
+		"name x\nversion 1.5 0.5\nversion 2.5 7.5\n": "[[[1.5 0.5] [2.5 7.5]]]",
+		"x,y\n1,5,2,5\n3,5,4,5\n":                    "[[[1 5 2 5] [3 5 4 5]]]",
+		withCells("", ""):                            "[[[5] [7]]]",
 	} {
-		got, r, err := read(c.text, Options{})
-		if err != nil || fmt.Sprint(got) != c.taken || len(r.Warnings) != 1 || !strings.HasSuffix(r.Warnings[0], "use "+c.option) {
-			t.Errorf("%q: got %v, warnings %q, %v; want %s and the advice %s", c.text, got, r.Warnings, err, c.taken, c.option)
-			continue
+		_, _, err := read(text, Options{})
+		if got := fmt.Sprint(readings(text, Options{})); err == nil || got != want {
+			t.Errorf("%q: got the error %v and the readings %s; want a refusal and %s", text, err, got, want)
 		}
-		o, _ := follow(Options{}, r.Warnings[0])
-		if got, r, err := read(c.text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != c.other || r.Warnings != nil {
-			t.Errorf("%q with %s: got %v, %+v, %v; want %s", c.text, c.option, got, r, err, c.other)
-		}
+	}
+}
+
+// One number settles what the comma means, even after the records from which the layout is detected.
+func TestLaterRowShowsDecimalSeparator(t *testing.T) {
+	got, _, err := read("x;y\n"+strings.Repeat("1,250;7\n", sniffRecords)+"0,5;7\n", Options{})
+	if err != nil || got[0][0] != 1.25 {
+		t.Errorf("got the error %v, want samples that start with 1.25", err)
 	}
 }
 
@@ -80,19 +88,18 @@ func TestDamagedTablesAreErrors(t *testing.T) {
 	}
 }
 
-// A header that has fewer names than the rows have cells causes a warning, unless it is a comment or the table has R's
-// quoted row names. The values are the printed list of warnings.
+// A header may have fewer names than the rows have cells if it is a comment or a title, if the rows end in a separator, or if
+// the table has R's quoted row names.
 func TestHeaderWithTooFewNames(t *testing.T) {
-	for text, want := range map[string]string{
-		"My data\n48 0.5 1\n17 2 3\n":          "[column 1 is skipped as row numbers; to load it, use --columns 1-3]",
-		"x y\n\"48\" 0.5 1\n\"17\" 2 3\n":      "[]",
-		"name x y\nroom 12 5 7\nroom 13 6 8\n": "[line 1 names 3 columns, but the rows have 4; if cells contain the separator, quote them, and otherwise use --columns 2-4]",
-		"x,y\n1,5,2,5\n3,5,4,5\n":              "[line 1 names 2 columns, but the rows have 4; if cells contain the separator, quote them, and otherwise use --columns 1-4]",
-		"# two words\n1.5 5 2 5\n3 5 4 5\n":    "[]",
-		",x,y\n48,0.5,1\n17,2,3\n":             "[]",
+	for _, text := range []string{
+		"x y\n\"48\" 0.5 1\n\"17\" 2 3\n",
+		"# two words\n1.5 5 2 5\n3 5 4 5\n",
+		",x,y\n48,0.5,1\n17,2,3\n",
+		"x,y\n0.5,1,\n2,3,\n",
+		"My vectors\nthe 0.5 1.5 2.5\nof 1.5 0.5 3.5\n",
 	} {
-		if _, r, err := read(text, Options{}); err != nil || fmt.Sprint(r.Warnings) != want {
-			t.Errorf("%q: got warnings %q, %v; want %s", text, r.Warnings, err, want)
+		if _, r, err := read(text, Options{}); err != nil || r.Bad > 0 || r.Warnings != nil {
+			t.Errorf("%q: got %+v, %v; want samples without warnings", text, r, err)
 		}
 	}
 }

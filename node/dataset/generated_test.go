@@ -144,41 +144,49 @@ func generateNumber(r *rand.Rand, kind string) (string, float32) {
 	return text, x
 }
 
-var namedOption = regexp.MustCompile(`use --(sep|quoting|decimal|header|no-header) ?(\S*)$`)
+var namedOption = regexp.MustCompile(`--(header|no-header|(?:sep|quoting|decimal|columns) (?:,|\S*[^\s,;]))`)
 
-// follow returns o with the option that a warning advises. It reports false if the warning advises none that it knows.
-func follow(o Options, warning string) (Options, bool) {
-	found := namedOption.FindStringSubmatch(warning)
-	if found == nil {
-		return o, false
+// advised returns o with each of the options that the hint of an ambiguity names. It returns none for another error.
+func advised(o Options, err error) (choices []Options) {
+	refusal, ok := errors.AsType[*Refusal](err)
+	if !ok || !strings.HasPrefix(refusal.Why, "cannot tell whether") {
+		return nil
 	}
-	switch found[1] {
-	case "sep":
-		o.Separator = map[string]string{"tab": "\t", "';'": ";", ",": ",", "space": " "}[found[2]]
-	case "quoting":
-		o.Quoting = Quoting(found[2])
-	case "decimal":
-		o.Decimal = DecimalMark(found[2])
-	default:
-		o.Header, o.NoHeader = found[1] == "header", found[1] == "no-header"
+
+	for _, found := range namedOption.FindAllStringSubmatch(refusal.Hint, -1) {
+		next := o
+		switch flag, value, _ := strings.Cut(found[1], " "); flag {
+		case "sep":
+			next.Separator = map[string]string{"tab": "\t", "';'": ";", ",": ",", "space": " "}[value]
+		case "quoting":
+			next.Quoting = Quoting(value)
+		case "decimal":
+			next.Decimal = DecimalMark(value)
+		case "columns":
+			next.Columns = value
+		default:
+			next.Header = flag == "header"
+			next.NoHeader = flag == "no-header"
+		}
+		choices = append(choices, next)
 	}
-	return o, true
+	return choices
 }
 
-// leadsTo reports whether reading text yields want, at once or after following some of its warnings. A reading with an
-// error or a bad row does not count.
-func leadsTo(text string, o Options, want [][]float32) bool {
+// readings returns the samples of text, or those of each reading that the hints lead to. A reading with another error or
+// a bad row does not count. It never returns if an option fails to settle its ambiguity.
+func readings(text string, o Options) (all [][][]float32) {
 	got, r, err := read(text, o)
-	if err != nil || r.Bad > 0 || reflect.DeepEqual(got, want) {
-		return err == nil && r.Bad == 0
+	if err == nil && r.Bad == 0 {
+		return append(all, got)
 	}
-	return slices.ContainsFunc(r.Warnings, func(warning string) bool {
-		next, ok := follow(o, warning)
-		return ok && !reflect.DeepEqual(next, o) && leadsTo(text, next, want)
-	})
+	for _, next := range advised(o, err) {
+		all = append(all, readings(text, next)...)
+	}
+	return all
 }
 
-// Every table loads exactly, or warns and names the options that load it exactly, or is refused with a cause. An
+// Every table loads exactly, or is refused with the options that load it exactly, or is refused with another cause. An
 // unambiguous table loads exactly and without a warning.
 func TestGeneratedTables(t *testing.T) {
 	testenv.Long(t)
@@ -195,18 +203,18 @@ func TestGeneratedTables(t *testing.T) {
 		refusal, refused := errors.AsType[*Refusal](err)
 		outcome := "exact"
 		switch {
+		case advised(Options{}, err) != nil:
+			outcome = "ambiguous"
+			isRight := func(samples [][]float32) bool { return reflect.DeepEqual(samples, g.samples) }
+			if !slices.ContainsFunc(readings(g.text, Options{}), isRight) {
+				fail("no option of the hint leads to the samples")
+			}
 		case refused && refusal.Why != "", err == nil && r.Bad > 0 && r.Faults[0].Why != "":
 			outcome = "refused"
-		case !reflect.DeepEqual(got, g.samples) && !leadsTo(g.text, Options{}, g.samples):
-			fail("misread, and no warning leads to the samples")
+		case !reflect.DeepEqual(got, g.samples):
+			fail("misread")
 		case len(warnings) > 0:
-			outcome = "warned"
-			for _, warning := range warnings {
-				o, ok := follow(Options{}, warning)
-				if other, _, _ := read(g.text, o); ok && reflect.DeepEqual(other, got) {
-					fail("the option in the warning changes nothing")
-				}
-			}
+			fail("loaded with a warning")
 		}
 		outcomes[outcome]++
 		if g.clear {
@@ -221,8 +229,8 @@ func TestGeneratedTables(t *testing.T) {
 		}
 	}
 	t.Log(outcomes)
-	// The checks above mean little unless many tables are unambiguous, some cause warnings and few are refused.
-	if outcomes["clear"] < seeds/3 || outcomes["warned"] < seeds/10 || outcomes["refused"] > seeds/20 {
+	// The checks above mean little unless many tables are clear, some are ambiguous and few are refused otherwise.
+	if outcomes["clear"] < seeds/3 || outcomes["ambiguous"] < seeds/10 || outcomes["refused"] > seeds/20 {
 		t.Errorf("unexpected mix of outcomes: %v", outcomes)
 	}
 }

@@ -70,7 +70,7 @@ func isIncompleteRow(row []float64, columns []int) bool {
 func (p *reader) acceptIncomplete(bad *Fault) error {
 	p.Incomplete++
 	if !p.skipsIncomplete {
-		return p.accept(nil, bad)
+		return p.reject(bad)
 	}
 
 	p.records++

@@ -60,7 +60,7 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 func (p *reader) binaryRow(row []float64, number int) error {
 	sample, bad := narrow(row, p.columns)
 	if bad == nil {
-		return p.accept(sample, nil)
+		return p.accept(sample)
 	}
 
 	bad.Line = number
@@ -68,7 +68,7 @@ func (p *reader) binaryRow(row []float64, number int) error {
 	if isIncompleteRow(row, p.columns) {
 		return p.acceptIncomplete(bad)
 	}
-	return p.accept(nil, bad)
+	return p.reject(bad)
 }
 
 // selectColumns sets l.columns from the options. It refuses the options that apply only to text, and a

@@ -204,8 +204,8 @@ func (s shape) leavesOpen(other shape) bool {
 	return other.numbers >= s.numbers && !addsIntegers
 }
 
-// separatorWarning returns a warning if the rival separator yields other samples, or else "".
-func separatorWarning(head []byte, o Options, found, rival rune) string {
+// compareSeparators returns a refusal if the rival separator yields other samples, or else nil.
+func compareSeparators(head []byte, o Options, found, rival rune) *Refusal {
 	firstSamples := func(separator rune) (samples [][]float32) {
 		o.Separator = string(separator)
 		// An invalid record, such as the last one of head, only shortens the list.
@@ -220,13 +220,13 @@ func separatorWarning(head []byte, o Options, found, rival rune) string {
 	}
 	other := firstSamples(rival)
 	if other == nil || slices.EqualFunc(other, firstSamples(found), slices.Equal) {
-		return ""
+		return nil
 	}
 	names := map[rune]struct{ plural, option string }{
 		'\t': {"tabs", "tab"}, ';': {"semicolons", "';'"}, ',': {"commas", ","}, ' ': {"spaces", "space"},
 	}
-	return fmt.Sprintf("the columns are split at %s; to split them at %s, use --sep %s",
-		names[found].plural, names[rival].plural, names[rival].option)
+	return ambiguity(fmt.Sprintf("%s or %s separate the columns", names[found].plural, names[rival].plural),
+		fmt.Sprintf("use --sep %s or --sep %s", names[found].option, names[rival].option))
 }
 
 // usualWidth returns the most common number of cells per record. A tie goes to the larger.

@@ -26,7 +26,7 @@ type table struct {
 	err       error    // what ended the text after those lines
 	cut       bool     // the text ended without a line break
 	width     int      // of the previous record
-	warning   string   // about the first ambiguous quote
+	ambiguous *Refusal // about the separator, or else the first quote with two readings
 }
 
 // next returns the next record that is not blank.
@@ -169,7 +169,7 @@ func (t *table) unquote(text string, line int) (content, after string, end int, 
 
 // checkSpan examines a record whose quoted cell spans n lines, and returns the record to use and its
 // number of lines. If the lines are also rows by themselves, two stray quotes may have swallowed them,
-// and it sets a warning. For tabs, which are seldom quoted, it then returns only the first line, unless
+// and it notes that. For tabs, which are seldom quoted, it then returns only the first line, unless
 // some line is unlike a row.
 func (t *table) checkSpan(r record, n int) (record, int) {
 	last, _ := t.split(t.ahead[n-1], false)
@@ -185,13 +185,12 @@ func (t *table) checkSpan(r record, n int) (record, int) {
 	if alikeLines == 0 || !widthFits {
 		return r, n
 	}
-	where := lines(t.line+1, t.line+n)
-	warning := where + " are read as one row with a quoted cell; to read them as separate rows, use --quoting none"
+	t.ambiguous = cmp.Or(t.ambiguous, ambiguity(
+		lines(t.line+1, t.line+n)+" are one row with a quoted cell or separate rows",
+		"use --quoting csv for one row, or --quoting none for separate rows"))
 	if otherLines == 0 && t.separator == '\t' {
-		warning = where + " are read as separate rows; to read them as one row with a quoted cell, use --quoting csv"
-		r, n = t.split(t.ahead[0], false)
+		return t.split(t.ahead[0], false)
 	}
-	t.warning = cmp.Or(t.warning, warning)
 	return r, n
 }
 
