@@ -75,3 +75,63 @@ func TestEmptyRowsOfASpreadsheetAreNotEndless(t *testing.T) {
 		t.Errorf("got %d samples, bad rows %v, %v; want %d samples", len(got), r.Faults, err, sniffRecords+2)
 	}
 }
+
+// A lineReader generates lines without end, and counts them.
+type lineReader struct {
+	line    func(number int) string
+	lines   int
+	pending string
+}
+
+func (r *lineReader) Read(p []byte) (int, error) {
+	if r.pending == "" {
+		r.pending = r.line(r.lines) + "\n"
+		r.lines++
+	}
+	n := copy(p, r.pending)
+	r.pending = r.pending[n:]
+	return n, nil
+}
+
+// objectWithOwnKeys returns a JSON object whose keys, apart from x, no other row has.
+func objectWithOwnKeys(row int) string {
+	var object strings.Builder
+	for i := range 4000 {
+		fmt.Fprintf(&object, `"w%d_%d": 1, `, row, i)
+	}
+	return "{" + object.String() + `"x": 0.5}`
+}
+
+// Very wide input is refused with its limit, before as many records are in memory as usual.
+func TestWideInputIsRefusedEarly(t *testing.T) {
+	testenv.Long(t)
+	const tooWide, tooLong = "exceed the limit of 4096", "record exceeds"
+	values := strings.Repeat("0.5,", 200_000) + "1"
+	for name, c := range map[string]struct {
+		line func(number int) string
+		want string
+	}{
+		"transposed table":      {func(int) string { return values }, tooWide},
+		"distinct keys":         {objectWithOwnKeys, tooWide},
+		"vectors in a cell":     {func(int) string { return `{"v": [` + values + "]}" }, tooWide},
+		"cells that span lines": {func(int) string { return `a",` + values + `,"b` }, tooLong},
+	} {
+		in := &lineReader{line: c.line}
+		_, err := Read(in, Options{}, func([]float32) error { return nil })
+		if err == nil || !strings.Contains(err.Error(), c.want) || in.lines >= sniffRecords/2 {
+			t.Errorf("%s: got %v after %d lines, want %q after fewer than %d", name, err, in.lines, c.want, sniffRecords/2)
+		}
+	}
+}
+
+// The keys that come after the examined records do not matter if the user has chosen the columns.
+func TestColumnsSelectFromWideInput(t *testing.T) {
+	const rows = 30
+	var text strings.Builder
+	for row := range rows {
+		text.WriteString(objectWithOwnKeys(row))
+	}
+	if got, r, err := read(text.String(), Options{Columns: "x"}); err != nil || len(got) != rows {
+		t.Errorf("got %d samples, %v, %v; want %d", len(got), r.Faults, err, rows)
+	}
+}
