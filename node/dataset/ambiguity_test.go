@@ -27,6 +27,7 @@ func TestAmbiguousTables(t *testing.T) {
 		"x,y,place\n0.5,1,\"52.5,13.4\"\n": "[[[52.5 13.4]] [[0.5 1]]]",
 
 		// The second reading of these needs a change to the input.
+		"sep=,\n0,1,2\n0.5,1.5,2.5\n":                "[[[0 1 2] [0.5 1.5 2.5]]]",
 		"Title\ncity,1990,2000\nRome,5,8\n":          "[[[1990 2000] [5 8]]]",
 		"name x y\nroom 12 5 7\nroom 13 6 8\n":       "[[[12 5 7] [13 6 8]]]",
 		"name x\nversion 1.5 0.5\nversion 2.5 7.5\n": "[[[1.5 0.5] [2.5 7.5]]]",
@@ -38,6 +39,10 @@ func TestAmbiguousTables(t *testing.T) {
 			t.Errorf("%q: got the error %v and the readings %s; want a refusal and %s", text, err, got, want)
 		}
 	}
+}
+
+func TestConsecutivePairInASmallTableIsASample(t *testing.T) {
+	expectSamples(t, "pair", "4,5\n5,6.5\n", Options{}, [][]float32{{4, 5}, {5, 6.5}})
 }
 
 // One number settles what the comma means, even after the records from which the layout is detected.

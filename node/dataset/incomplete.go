@@ -67,17 +67,17 @@ func isIncompleteRow(row []float64, columns []int) bool {
 }
 
 // acceptIncomplete counts a record with missing values. Unless such records are skipped, it also records bad.
-func (p *reader) acceptIncomplete(bad *Fault) error {
+func (p *reader) acceptIncomplete(bad *Fault) {
 	p.Incomplete++
 	if !p.skipsIncomplete {
-		return p.reject(bad)
+		p.reject(bad)
+		return
 	}
 
 	p.records++
 	if p.firstSkipped == nil {
 		p.firstSkipped = bad
 	}
-	return nil
 }
 
 // reportIncomplete adds the skipped records to the report. It refuses an input that has only incomplete records, whether or

@@ -66,9 +66,11 @@ func (p *reader) binaryRow(row []float64, number int) error {
 	bad.Line = number
 	bad.Binary = true
 	if isIncompleteRow(row, p.columns) {
-		return p.acceptIncomplete(bad)
+		p.acceptIncomplete(bad)
+	} else {
+		p.reject(bad)
 	}
-	return p.reject(bad)
+	return nil
 }
 
 // selectColumns sets l.columns from the options. It refuses the options that apply only to text, and a

@@ -208,14 +208,16 @@ func (s shape) leavesOpen(other shape) bool {
 func compareSeparators(head []byte, o Options, found, rival rune) *Refusal {
 	firstSamples := func(separator rune) (samples [][]float32) {
 		o.Separator = string(separator)
-		// An invalid record, such as the last one of head, only shortens the list.
-		_, _ = readText(bytes.NewReader(head), o, func(sample []float32) error {
+		p, err := newTextReader(bytes.NewReader(head), o, func(sample []float32) error {
 			samples = append(samples, sample)
 			if len(samples) == sniffRecords {
 				return io.EOF
 			}
 			return nil
 		})
+		if err == nil {
+			_ = p.all() // an invalid record, such as the last one of head, only shortens the list
+		}
 		return samples
 	}
 	other := firstSamples(rival)

@@ -67,10 +67,10 @@ func (s sums) without(sample []float32) sums {
 
 // A match describes how closely a row summarizes others.
 type match struct {
-	rows   int     // that it summarizes; 0 if it does not
-	chance float64 // estimated probability that an ordinary row comes as close
-	hasSum bool    // some value is a sum rather than a mean
-	exact  bool    // no value is rounded, and the row does not merely repeat the others
+	rows         int     // that it summarizes; 0 if it does not
+	chance       float64 // estimated probability that an ordinary row comes as close
+	hasSum       bool    // some value is a sum rather than a mean
+	exactColumns int     // the columns that vary or add up; 0 if any value is rounded
 }
 
 // match tests whether each value is the sum or the mean of its column, rounded to a unit of at most maxRounding.
@@ -82,7 +82,8 @@ func (s sums) match(sample []float32, maxRounding float64) match {
 
 	m := match{rows: s.rows, chance: 1}
 	n := float64(s.rows)
-	rounded, informative := false, false
+	rounded := false
+	informative := 0
 	for i, c := range s.columns {
 		// shown is the precision of this value, and step is an estimate of the precision of its column.
 		x, shown := float64(sample[i]), lastPlace(sample[i])
@@ -95,19 +96,21 @@ func (s sums) match(sample []float32, maxRounding float64) match {
 			// The value is the sum, allowing for the rounding of each term too.
 			m.chance *= min(1, max(2*offSum, step)/max(c.high-c.low, math.Abs(x)))
 			m.hasSum = true
-			informative = true
+			informative++
 		case offMean > (min(shown, maxRounding)+min(step, 0.01))/2+noise:
 			return none // the value is neither the sum nor the mean
 		case x != 0 && c.low < x && x < c.high:
 			// The value is the mean. The factor 3 allows for ordinary values crowding around their
 			// mean.
 			m.chance *= min(1, 3*max(2*offMean, step)/(c.high-c.low))
-			informative = true
+			informative++
 		}
 		rounded = rounded || min(offSum, offMean) > noise
 	}
 
-	m.exact = informative && !rounded
+	if !rounded {
+		m.exactColumns = informative
+	}
 	return m
 }
 

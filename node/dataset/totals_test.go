@@ -72,6 +72,7 @@ func TestRowsOfTotals(t *testing.T) {
 
 		{"a grade", table + "average,1.25,35.5\n", loaded},
 		{"a grade that recurs", "k,x\naverage,3\ngood,5\naverage,3\npoor,1\naverage,3\n", loaded},
+		{"a rating", "k,x\na,2\nb,2\nc,5\nmean,3\nd,2\n", loaded},
 		{"a title", table + "Total Recall,1.25,35.5\n", loaded},
 		{"a word", table + "total,1.25,35.5\n", loaded},
 		{"a company", table + "Total,1.25,35.5\n" + plots, "9 []"},
