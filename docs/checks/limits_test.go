@@ -152,6 +152,7 @@ var userLimits = []limitGroup{
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of a replication batch of samples", transfers.MaxBulk, "bytes"},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},
+		{"Size of a table row whose quoted cells span several lines", 4 * dataset.MaxRecord, "bytes"},
 		{"Input between two samples, or after an invalid record", dataset.MaxGap, "bytes"},
 		{"Lines between two samples, or after an invalid record", dataset.MaxGapLines, ""},
 		{"Bins per histogram", signature.MaxBins, ""},

@@ -19,11 +19,11 @@ import (
 )
 
 const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .fvecs file. Table columns can be separated
-by commas, tabs, semicolons or spaces. The command skips headers, comments, text columns and row
-numbers, and reports what it skipped. If one column holds an entire vector in each cell, such as
-"[0.25, -0.5]", only that column is loaded. The command warns if it loads a column that looks like
-an ID or a timestamp. If a table can be read in two ways, the command warns and names the option
-for the other way.
+by commas, tabs, semicolons or spaces. The command skips headers, comments, text columns, row numbers
+and labeled rows of totals or averages, and reports what it skipped. If one column holds an entire
+vector in each cell, such as "[0.25, -0.5]", only that column is loaded. The command warns if it
+loads a column that looks like an ID or a timestamp. If a table can be read in two ways, the command
+loads nothing and names the option for each way.
 
 Samples that the node already has are skipped and counted as duplicates.
 
