@@ -161,8 +161,8 @@ func (n adminBackend) Attach(items report.Items) (detach func(), err error) {
 }
 
 // LoadSamples loads, replaces or previews samples.
-func (n adminBackend) LoadSamples(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (report.Loaded, error) {
-	return n.replicator.Load(ctx, opt, next)
+func (n adminBackend) LoadSamples(ctx context.Context, opt admin.LoadOptions, next func() (report.Batch, error)) (report.Loaded, error) {
+	return n.replicator.Load(ctx, store.LoadOptions(opt), next)
 }
 
 // PurgeSamples is like [Node.PurgeData], but accepts the founder key's signature in place of the node's authority.

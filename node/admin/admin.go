@@ -21,7 +21,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
-	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -87,7 +86,7 @@ type Node interface {
 	ShowSignature(ctx context.Context, id pki.ID) (Signature, error)
 	// LoadSamples reads batches of samples until next reports no more, then commits them all. If next
 	// fails or a sample is rejected, nothing changes.
-	LoadSamples(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (Loaded, error)
+	LoadSamples(ctx context.Context, opt LoadOptions, next func() (report.Batch, error)) (Loaded, error)
 	// ClearData deletes the samples loaded on this node or, with received, those from peers.
 	ClearData(ctx context.Context, received bool) (removed int, err error)
 	// PurgeSamples deletes the samples that a former member loaded. founderSignature may be empty.

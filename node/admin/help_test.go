@@ -28,7 +28,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/stale"
-	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -328,7 +327,7 @@ func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error
 }
 
 // LoadSamples records the batches in f.text, or "given up" if next fails. It returns fixed totals.
-func (f *fakeNode) LoadSamples(_ context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (Loaded, error) {
+func (f *fakeNode) LoadSamples(_ context.Context, opt LoadOptions, next func() (report.Batch, error)) (Loaded, error) {
 	f.text = ""
 	for more := true; more; {
 		batch, err := next()
