@@ -38,7 +38,6 @@ var outcomes = map[string][4]outcome{
 	"g2g.toml":            {named, named, named, named},
 	"g2g.toml.last":       {heals, heals, heals, named},
 	"samples.db":          {heals, named, named, named},
-	"columns":             {heals, heals, heals, named},
 	"grants.db":           {heals, heals, heals, named},
 	"grants-copy.db":      {heals, heals, heals, named},
 	"rulings.db":          {heals, heals, heals, named},
@@ -105,9 +104,10 @@ func TestAccidentsToEveryFile(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	// The table must cover every file that a node can have.
+	// The table must cover every file that a node can have, except the one that it only imports.
 	known := slices.Sorted(maps.Keys(outcomes))
-	if files := slices.Sorted(slices.Values(store.Files())); !slices.Equal(files, known) {
+	current := slices.DeleteFunc(store.Files(), func(name string) bool { return name == store.ColumnsFile })
+	if files := slices.Sorted(slices.Values(current)); !slices.Equal(files, known) {
 		t.Fatalf("the store has the files\n%v, but the table has\n%v", files, known)
 	}
 	if files := namesIn(t, model); !slices.Equal(files, known) {
