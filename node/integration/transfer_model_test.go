@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -300,5 +301,32 @@ func TestPurgeWaitsForTheEviction(t *testing.T) {
 		testutil.NoError(t, f.Evict(context.Background(), originID, "retired"))
 		nw.waitForSamples(2*time.Minute, holders, 0)
 		stopAll(holders)
+	})
+}
+
+// The purge of an expired pod reaches every member of a network that is larger than the view, also those that joined
+// after the pod had gone and never knew it.
+func TestPurgeOfAnExpiredPodBeyondTheView(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		const viewSize = gossip.MaxActive + 8 // a much smaller view can leave a member without an active peer
+		configure := func(tn *testNode) { tn.cfg.View.Size = viewSize }
+		root := nw.startFounder(configure)
+		pod := nw.joinManyWithToken(1, 1, root.newStandingToken(time.Minute), root, configure)[0]
+		podID := pod.ID()
+		pod.loadSamples(1, 30, 0)
+		nw.waitForSamples(time.Minute, []*testNode{root}, 30)
+		pod.stop()
+		nw.advance(15 * time.Minute)
+
+		members := []*testNode{root}
+		for i := range viewSize + 4 {
+			members = append(members, nw.joinServer(2+i, root, configure))
+		}
+		nw.waitForSamples(5*time.Minute, members, 30)
+
+		testutil.Must(root.PurgeData(context.Background(), podID))
+		nw.waitForSamples(10*time.Minute, members, 0)
+		stopAll(members)
 	})
 }

@@ -87,7 +87,8 @@ func (f *fetcher) acceptDisputes(ctx context.Context, disputes []store.Dispute) 
 	overrides := 0
 	for _, d := range disputes {
 		if !d.IsPurge() {
-			if overrides++; overrides <= maxOverrides {
+			overrides++
+			if overrides <= maxOverrides {
 				f.resolve(ctx, d) // after a failure, the next round brings the manifest again
 			}
 			continue
