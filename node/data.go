@@ -61,7 +61,8 @@ type Items = report.Items
 //
 // LoadData calls next repeatedly to get batches of samples. It stops after loading the batch for
 // which next returns more == false. The load is atomic: nothing changes if next returns an error,
-// if next panics, or if a sample is invalid.
+// if next panics, or if a sample is invalid. That includes a sample of another dimension than those
+// stored. The load also fails if it fits only in place of other nodes' samples that may have no other copy.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error) {
 	return n.replicator.Load(ctx, store.LoadOptions{}, asBatches(next))
 }

@@ -190,7 +190,8 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 
 	n.ports.ServeGossip(port, gossipConfig, transport.GossipService{
 		ID: n.ID(), Gate: m.Gate, Registry: m.Registry,
-		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Relaying: n.relays.Service(), Inspectable: n.inspection,
+		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Keeper: n.replicator,
+		Relaying: n.relays.Service(), Inspectable: n.inspection,
 	})
 	n.ports.ServeRegistration(registerListener, registerConfig, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 )
 
-// drain waits up to stop.timeout for application calls to end, and records what it cuts in n.losses. It stops the
-// forwards last, because the handler of a member's call may use them. It returns an error if the timeout may cut off data
-// on a connection that the program had already closed, since the program has no other way to learn of that loss.
+// drain waits up to stop.timeout for application calls to end, and meanwhile hands over the last copies of samples. It
+// records what it cuts or keeps in n.losses. It stops the forwards last, because the handler of a member's call may
+// use them. It returns an error if the timeout may cut off data on a connection that the program had already closed, since
+// the program has no other way to learn of that loss.
 func (n *Node) drain() error {
 	calls := n.services.Calls
 	timeout := n.cfg.Load().Stop.Timeout
@@ -32,10 +33,17 @@ func (n *Node) drain() error {
 
 	abandonedBefore := calls.Abandoned()
 	lost := inflight.Losses{Timeout: timeout}
+	var handover sync.WaitGroup
+	handover.Go(func() { lost.LastCopies = n.replicator.HandOver(ctx) })
+	if n.relays.IsOnlyRelay(ctx) { // this node too reaches such an edge only through its own port
+		handover.Wait()
+	}
+
 	lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
 	n.replicator.Close(ctx)
 	ports.Linger(lingerDeadline, calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+	handover.Wait()
 	lost.Relayed = n.relays.Hub.Stats().Programs
 	calls.AbandonPaused()
 	abandoned := calls.Abandoned()

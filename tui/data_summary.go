@@ -13,6 +13,9 @@ func dataVerdict(s *scene) phrase {
 	switch {
 	case s.snap.GetSelf().GetDataOverCapacity():
 		return overCapacityVerdict()
+	case s.snap.GetSelf().GetDataReplicated():
+		const st = bold | good
+		return phrase{say(3, word{st, "data replicated in shares"}), say(0, word{st, "replicated"})}
 	case !s.snap.hasData:
 		return nil
 	case s.snap.byHash:

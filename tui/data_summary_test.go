@@ -102,6 +102,10 @@ func TestDataHeadline(t *testing.T) {
 			syncDifferent, peers{dataPeer(syncDifferent, 0.5)}, func(self *adminpb.Self) { self.DataExpected = 400 },
 			"receiving 25% of 400 samples",
 		},
+		"over capacity with replicas": {
+			syncDifferent, peers{dataPeer(syncDifferent, 0)}, func(self *adminpb.Self) { self.DataReplicated = true },
+			"data replicated in shares",
+		},
 		"over capacity": {
 			syncDifferent, peers{dataPeer(syncDifferent, 0)}, func(self *adminpb.Self) { self.DataOverCapacity = true },
 			"▲ data over capacity: samples may have no replica",

@@ -171,7 +171,7 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 		checkAccess()
 	}
 
-	// A machine that works is evicted before it leaves. The old root runs beside the new one, so it needs another directory.
+	// A root that works is evicted before it leaves. It runs beside the new one, so it needs another directory.
 	old := n.hosts["vm"]
 	old.stop()
 	old.dir = filepath.Join(n.home, "old-vm")
@@ -185,8 +185,8 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 	checkAccess()
 	checkLaptopRefused()
 	for _, name := range machines {
-		n.follow("--reason retired", "db", n.hosts[name].ready["id"]) // --yes refuses a name that an evicted member had
 		n.hosts[name].leave()
+		n.follow("--reason retired", "db", n.hosts[name].ready["id"]) // --yes refuses a name that an evicted member had
 		admit(name)
 		checkAccess()
 	}

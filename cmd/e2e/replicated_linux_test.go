@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -104,7 +105,7 @@ func TestWaitForReplicated(t *testing.T) {
 
 	replica.stop()
 	checkSameHash(t, origin, replica)
-	checkWarnsOfDisplacement(t, replica)
+	checkRefusesDisplacement(t, replica)
 }
 
 func checkSameHash(t *testing.T, origin *site, replicas ...*site) {
@@ -125,4 +126,52 @@ func checkWarnsOfDisplacement(t *testing.T, s *site) {
 	t.Helper()
 	preview := s.runData("load", "--dry-run", rowsFile(t, 1001, 1000+store.MaxSamples))
 	clitest.WantContains(t, strings.Join(preview.Warnings, "\n"), "this load would displace samples of other nodes")
+}
+
+// checkRefusesDisplacement tries the same load on a stopped node, which cannot know whether its samples have other copies.
+func checkRefusesDisplacement(t *testing.T, s *site) {
+	t.Helper()
+	_, messages, code := s.tryLine("data load " + rowsFile(t, 1001, 1000+store.MaxSamples))
+	if code != cli.ExitFailed {
+		t.Errorf("the load exited with status %d, want %d", code, cli.ExitFailed)
+	}
+	clitest.WantContains(t, messages, "would have to drop 501 of other nodes that may have no other copy")
+}
+
+// Over capacity, replicated holds once every sample has another copy. Members that leave hand over their last copies while
+// the others have space, and g2g leave says when they have not.
+func TestLeaveHandsOverSamples(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	const loads = 40
+	sites := []*site{newSite(t, "a"), newSite(t, "b"), newSite(t, "c"), newSite(t, "d")}
+	for _, s := range sites {
+		s.env = []string{"G2G_DATA_CAPACITY=110"}
+	}
+	network(t, sites)
+	for i, s := range sites {
+		s.run("data", "load", rowsFile(t, i*loads+1, (i+1)*loads))
+	}
+	messages, _ := sites[0].waitReplicated(clitest.Timeout)
+	clitest.WantContains(t, messages, "each sample of this node has another copy")
+
+	sites[0].leave()
+	sites[1].leave()
+	rows := map[string]bool{}
+	for _, s := range sites[2:] {
+		for row := range strings.Lines(s.run("data", "export")) {
+			rows[row] = true
+		}
+	}
+	if len(rows) != len(sites)*loads {
+		t.Errorf("%d samples are left, want %d", len(rows), len(sites)*loads)
+	}
+
+	_, messages, code := sites[2].tryLine("leave")
+	sites[2].kill() // collects the process
+	if code != cli.ExitUnreachable {
+		t.Errorf("g2g leave exited with status %d, want %d", code, cli.ExitUnreachable)
+	}
+	clitest.WantContains(t, messages, "has left, but could not hand over")
+	sites[3].leave() // it is alone
 }

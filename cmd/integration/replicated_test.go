@@ -74,7 +74,7 @@ func TestCommandsShowTheStateOfReplication(t *testing.T) {
 		"full":    serveDataNode(t, full),
 		"unknown": serveDataNode(t, clitest.FakePicture()),
 	}
-	const capacity = "capacity the network holds more samples than a node can store, so some may have no replica; raise data.capacity, back up"
+	const capacity = "capacity the network holds more samples than a node can store, and some may have no replica; raise data.capacity, back up"
 	for _, c := range []struct{ node, command, want string }{
 		{"same", "peers -o jsonl -f name:node-b", `"data_sync":"same"`},
 		{"unknown", "peers -o jsonl -f name:node-b", `"data_sync":"unknown"`},

@@ -234,8 +234,8 @@ func TestMissingCapacityIsReported(t *testing.T) {
 		}
 		nw.waitFor(30*time.Second, "both nodes report missing capacity", overCapacity(true))
 		nw.waitFor(time.Minute, "the end of the transfer is reported", func() bool { return len(a.eventDetails(gossip.KindAlike)) > 0 })
-		if got := a.eventDetails(gossip.KindAlike)[0]; !strings.Contains(got, "may have no replica") {
-			t.Errorf("got the event %q, want a warning about replicas", got)
+		if got := a.eventDetails(gossip.KindAlike)[0]; !strings.Contains(got, "at its capacity") {
+			t.Errorf("got the event %q, want it to name the capacity", got)
 		}
 		if findings := admin.Findings(a.adminSnapshot()); len(findings) > 0 {
 			t.Errorf("got the findings %v, want none", findings)
@@ -245,6 +245,10 @@ func TestMissingCapacityIsReported(t *testing.T) {
 		}
 
 		b.setRate(0)
+		nw.waitFor(30*time.Second, "only the node that replicates reports missing capacity", func() bool {
+			return a.replication().DataOverCapacity && !b.replication().DataOverCapacity
+		})
+		testutil.Must(a.ClearData(context.Background(), false))
 		nw.waitFor(30*time.Second, "neither node reports missing capacity", overCapacity(false))
 		stopAll(nodes)
 	})

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -20,7 +20,10 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-var shareCapacity = flag.Int("share-capacity", 8000, "data.capacity of the four nodes in the tests of shares")
+var (
+	shareCapacity = flag.Int("share-capacity", 4000, "data.capacity of the four nodes in the tests of shares")
+	fleetSize     = flag.Int("fleet-size", 28, "number of nodes in the tests of shares beyond the active peers or the view")
+)
 
 // A point is a sample of a fleet.
 type point = [2]float32
@@ -32,18 +35,30 @@ type fleet struct {
 	joined   int
 	nodes    []*testNode // those that are running
 	loaded   int
+	viewSize int // 0 for the default
 }
 
-func (f *fleet) configure(tn *testNode) { tn.cfg.Data.Capacity = f.capacity }
+func (f *fleet) configure(tn *testNode) {
+	tn.cfg.Data.Capacity = f.capacity
+	tn.cfg.View.Size = cmp.Or(f.viewSize, tn.cfg.View.Size)
+}
 
 // startFleet starts size nodes. Node i loads the given number of samples, whose first value has the mean i.
 func startFleet(nw *testNetwork, size, capacity, loads int) *fleet {
-	f := &fleet{testNetwork: nw, capacity: capacity, joined: 1}
-	f.nodes = []*testNode{nw.startFounder(f.configure)}
+	f := &fleet{testNetwork: nw, capacity: capacity}
+	f.start(size, loads)
+	return f
+}
+
+func (f *fleet) start(size, loads int) {
+	f.joined = 1
+	f.nodes = []*testNode{f.startFounder(f.configure)}
 	for len(f.nodes) < size {
 		f.join()
 	}
-	nw.waitForAlivePeers(time.Minute, f.nodes, size-1)
+	f.waitFor(time.Minute, "the views are filled", func() bool {
+		return !slices.ContainsFunc(f.nodes, func(n *testNode) bool { return n.alivePeers() < min(size-1, n.cfg.View.Size-2) })
+	})
 
 	for i, n := range f.nodes {
 		random := rand.New(rand.NewPCG(uint64(i), 134))
@@ -53,7 +68,6 @@ func startFleet(nw *testNetwork, size, capacity, loads int) *fleet {
 		}
 		f.loaded += testutil.Must(n.LoadData(context.Background(), func() ([][]float32, bool, error) { return samples, false, nil })).Added
 	}
-	return f
 }
 
 func (f *fleet) join() {
@@ -68,12 +82,30 @@ func (f *fleet) killLast() {
 	f.nodes = f.nodes[:last]
 }
 
-// hashes returns the hash of each node's samples.
-func (f *fleet) hashes() (hashes []uint64) {
+// A holding is a sample on one node.
+type holding struct {
+	node   *testNode
+	sample point
+}
+
+func (f *fleet) holdings() map[holding]bool {
+	holdings := map[holding]bool{}
 	for _, n := range f.nodes {
-		hashes = append(hashes, testutil.Must(n.parts.Replicator.State()).Hash)
+		for _, sample := range testutil.Must(n.DrawData(context.Background(), store.MaxCapacity)) {
+			holdings[holding{n, point(sample)}] = true
+		}
 	}
-	return hashes
+	return holdings
+}
+
+// gainedSince returns how many copies the nodes hold that they did not hold before.
+func (f *fleet) gainedSince(before map[holding]bool) (gained int) {
+	for h := range f.holdings() {
+		if !before[h] {
+			gained++
+		}
+	}
+	return gained
 }
 
 // requesting reports whether any node has recently sent or answered a request for data.
@@ -100,15 +132,27 @@ func (f *fleet) awaitSettled() {
 	f.t.Logf("%d nodes stopped requesting data after %s", len(f.nodes), lastRequest.Sub(start))
 }
 
+// copies returns how many running nodes hold each sample.
+func (f *fleet) copies() map[point]int {
+	copies := map[point]int{}
+	for h := range f.holdings() {
+		copies[h.sample]++
+	}
+	return copies
+}
+
+// awaitReplicated waits until each of the nodes says that its samples and deletions have reached other members.
+func (f *fleet) awaitReplicated(nodes ...*testNode) time.Duration {
+	f.t.Helper()
+	return f.waitFor(3*time.Minute, "the nodes report that they are replicated", func() bool {
+		return !slices.ContainsFunc(nodes, func(n *testNode) bool { return !n.replication().DataReplicated })
+	})
+}
+
 // expectCopies fails the test unless the running nodes hold at least want copies of every sample that was loaded.
 func (f *fleet) expectCopies(when string, want int) {
 	f.t.Helper()
-	copies := map[point]int{}
-	for _, n := range f.nodes {
-		for _, sample := range testutil.Must(n.DrawData(context.Background(), store.MaxCapacity)) {
-			copies[point(sample)]++
-		}
-	}
+	copies := f.copies()
 	tooFew := 0
 	for _, n := range copies {
 		if n < want {
@@ -126,6 +170,8 @@ func TestSharesOfFourNodes(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := startFleet(nw, 4, *shareCapacity, *shareCapacity*3/8)
+		t.Logf("every sample had a replica after %s", f.awaitReplicated(f.nodes...))
+		f.expectCopies("replicated", 2)
 		f.awaitSettled()
 		f.expectCopies("settled", 2)
 
@@ -134,8 +180,9 @@ func TestSharesOfFourNodes(t *testing.T) {
 		highest := 0.0
 		for _, n := range f.nodes {
 			s := n.gossipSnapshot()
-			if s.DataSync != summary.Different || !n.replication().DataOverCapacity {
-				t.Errorf("%s has the verdict %q and over_capacity %t, want different and true", n.name, s.DataSync, n.replication().DataOverCapacity)
+			if r := n.replication(); s.DataSync != summary.Different || r.DataOverCapacity || !r.DataReplicated {
+				t.Errorf("%s has the verdict %q, over_capacity %t and replicated %t; want different, false and true",
+					n.name, s.DataSync, r.DataOverCapacity, r.DataReplicated)
 			}
 			for _, p := range s.Peers {
 				if highest = max(highest, p.Distance); !p.Comparable || p.Distance >= limit {
@@ -150,7 +197,7 @@ func TestSharesOfFourNodes(t *testing.T) {
 				t.Fatal("settled nodes request data")
 			}
 		}
-		stopAll(f.nodes)
+		killAll(f.nodes)
 	})
 }
 
@@ -197,46 +244,53 @@ func TestSharesAfterADeath(t *testing.T) {
 				f.killLast()
 				f.expectCopies("after the death", 1)
 				next(f)
-				stopAll(f.nodes)
+				killAll(f.nodes)
 			})
 		})
 	}
 }
 
-// Full nodes drop nothing while a slow newcomer is still filling its store, because it may lack what they would drop.
-func TestSharesWaitForASlowNewcomer(t *testing.T) {
+// Full nodes leave two copies of every sample while a slow newcomer is still filling its store.
+func TestSharesWithASlowNewcomer(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		const capacity, loads = 16_000, 6000
+		const capacity, loads = 4000, 1500
 		f := startFleet(nw, 4, capacity, loads)
-		f.awaitSettled()
-		before := f.hashes()
+		f.awaitReplicated(f.nodes...)
 
 		f.join()
-		newcomer := f.nodes[len(before)]
-		newcomer.setRate(8 << 10)
-		nw.advance(time.Minute)
+		newcomer := f.nodes[4]
+		newcomer.setRate(2 << 10)
+		for range 20 {
+			nw.advance(2 * time.Second)
+			f.expectCopies("while the newcomer fetches", 2)
+		}
 		if count := newcomer.sampleCount(); count == 0 || count >= capacity {
 			t.Fatalf("the newcomer holds %d samples, want it to be still filling its store", count)
 		}
-		if after := f.hashes()[:len(before)]; !slices.Equal(after, before) {
-			t.Errorf("the hashes of the samples changed:\n%x\n%x", before, after)
-		}
-		stopAll(f.nodes)
+		killAll(f.nodes)
 	})
 }
 
+// killAll ends a test without the handovers of graceful stops.
+func killAll(nodes []*testNode) {
+	for _, n := range nodes {
+		n.kill()
+	}
+}
+
 // With more members than a node has active peers, every sample has a replica if the data fills a quarter of the total
-// space. Neither a restart nor a brief outage moves a sample, and a deletion reaches every replica.
+// space. A restart or a brief outage moves only the samples that are left with one copy, and a deletion has reached every
+// replica once its origin says so.
 func TestSharesBeyondTheActivePeers(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const capacity, loads = 400, 100
-		f := startFleet(nw, 2*gossip.MaxActive, capacity, loads)
+		f := startFleet(nw, *fleetSize, capacity, loads)
 		f.awaitSettled()
 		f.expectCopies("settled", 2)
 
-		before := f.hashes()
+		before := f.holdings()
 		f.nodes[1].stop()
 		f.nodes[1].start()
 		killed := f.nodes[2].ID()
@@ -247,14 +301,14 @@ func TestSharesBeyondTheActivePeers(t *testing.T) {
 		f.nodes[2].start()
 		f.nodes[3].offline.Store(false)
 		f.awaitSettled()
-		if after := f.hashes(); !slices.Equal(after, before) {
-			t.Errorf("the hashes of the samples changed:\n%x\n%x", before, after)
+		if moved := f.gainedSince(before); moved > f.loaded/50 {
+			t.Errorf("%d of %d samples have moved", moved, f.loaded)
 		}
 
 		f.loaded -= testutil.Must(f.nodes[4].ClearData(context.Background(), false))
-		f.awaitSettled()
+		f.awaitReplicated(f.nodes[4])
 		f.expectCopies("after a deletion", 2)
-		stopAll(f.nodes)
+		killAll(f.nodes)
 	})
 }
 

@@ -34,7 +34,7 @@ var (
 		"Unix time at which the node's standing token stops admitting new nodes. Absent if it has none or the token is revoked.")
 
 	overCapacity = describe("g2g_data_over_capacity",
-		"1 while this node or a peer is full and lacks samples of the other, so that samples may have no replica, otherwise 0.")
+		"1 while the network holds more samples than a node can store, and some of this node's may have no other copy, otherwise 0.")
 
 	serviceCalls = describe("g2g_service_calls_total",
 		"Number of calls or tunnels, by service and side (server for a route or Go service, client for a forward).", "service", "side")

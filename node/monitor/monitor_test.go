@@ -92,7 +92,7 @@ g2g_certificate_expiry_timestamp_seconds 1.8e+09
 # HELP g2g_converged 1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.
 # TYPE g2g_converged gauge
 g2g_converged 1
-# HELP g2g_data_over_capacity 1 while this node or a peer is full and lacks samples of the other, so that samples may have no replica, otherwise 0.
+# HELP g2g_data_over_capacity 1 while the network holds more samples than a node can store, and some of this node's may have no other copy, otherwise 0.
 # TYPE g2g_data_over_capacity gauge
 g2g_data_over_capacity 1
 # HELP g2g_events_total Number of events emitted, by kind.

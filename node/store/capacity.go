@@ -85,23 +85,20 @@ func (s *Samples) Trim(ctx context.Context, now time.Time) (dropped int, err err
 
 // trimBatch drops one batch of samples. It writes only if there is any to drop. The caller holds s.mu.
 func (s *Samples) trimBatch(now time.Time) (dropped int, err error) {
-	canDrop := func(t *sampleTx) bool { return t.stat.Count > t.capacity && t.lastSpare() != nil }
-	var needed bool
+	var excess int
 	err = s.read(func(t *sampleTx) error {
-		needed = canDrop(t)
+		if t.stat.Count > t.capacity && t.nextVictim(minWitnesses) != nil {
+			excess = t.stat.Count - t.capacity
+		}
 		return nil
 	})
-	if err != nil || !needed {
+	if err != nil || excess == 0 {
 		return 0, err
 	}
 
-	err = s.write("trim data", now, func(t *sampleTx) error {
-		for batch := s.batchSize(t.stat.Dimension); dropped < batch && canDrop(t); dropped++ {
-			if err := t.remove(t.lastSpare()); err != nil {
-				return err
-			}
-		}
-		return nil
+	err = s.write("trim data", now, func(t *sampleTx) (err error) {
+		dropped, err = t.evict(min(excess, s.batchSize(t.stat.Dimension)), minWitnesses)
+		return err
 	})
 	return dropped, err
 }

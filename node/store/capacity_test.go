@@ -84,35 +84,11 @@ func TestTrim(t *testing.T) {
 	}
 }
 
-// A process that does not know the capacity finishes an interrupted load without dropping replicas.
-func TestInterruptedLoadKeepsItsCapacity(t *testing.T) {
-	path := t.TempDir()
-	dir := openDir(t, path)
-	offer(t, dir.Samples(), series(100, 20, 1))
-
-	undo := InjectFaults(path, func(_, step string) error {
-		if step == "begin commit load" {
-			return errFault
-		}
-		return nil
-	})
-	_, _, err := loadSamples(dir.Samples(), series(0, 20, 1))
-	undo()
-	if !errors.Is(err, errFault) {
-		t.Fatalf("got %v, want the injected fault", err)
-	}
-	testutil.NoError(t, dir.Close())
-
-	s := openDir(t, path).Samples()
-	s.SetCapacity(25)
-	expectSampleCount(t, 40, s)
-}
-
 // A load that displaces replicas leaves a store that draws from its share.
 func TestDisplacingLoadMakesAShare(t *testing.T) {
 	s := emptyStore(t)
 	s.SetCapacity(100)
-	offer(t, s, series(1000, 100, 1))
+	offerSpares(t, s, series(1000, 100, 1))
 	if s.Usage().Partial {
 		t.Error("a store that has dropped nothing is partial")
 	}

@@ -14,24 +14,24 @@ import (
 // show sooner, in its manifest.
 const distantRecheck = time.Hour
 
-// rangeChanges records when each range last lost and gained a sample, as the value of a counter. The nil value records
-// nothing.
+// rangeChanges records when each range last lost a sample, and gained one that lacks confirmations, as the value of a
+// counter. The nil value records nothing.
 type rangeChanges struct {
 	clock        uint64
 	lost, gained [numRanges]uint64
 }
 
-func (c *rangeChanges) lose(key []byte) {
+func (c *rangeChanges) lose(keyRange uint64) {
 	if c != nil {
 		c.clock++
-		c.lost[rangeOfKey(key)] = c.clock
+		c.lost[keyRange] = c.clock
 	}
 }
 
-func (c *rangeChanges) gain(key []byte) {
+func (c *rangeChanges) gain(keyRange uint64) {
 	if c != nil {
 		c.clock++
-		c.gained[rangeOfKey(key)] = c.clock
+		c.gained[keyRange] = c.clock
 	}
 }
 
@@ -90,9 +90,9 @@ func (t *sampleTx) updateCoverage(p *Pull) {
 	}
 	c.manifest, c.dimension = header, t.stat.Dimension
 
-	if c.revoked != sh.confirmations.revoked {
+	if revoked := t.s.Revocations(); c.revoked != revoked {
 		c.offered = rangeSet{}
-		c.revoked = sh.confirmations.revoked
+		c.revoked = revoked
 	}
 
 	if c.clock == sh.changes.clock {

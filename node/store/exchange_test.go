@@ -12,9 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // pull runs one round of requests and returns how many samples changed.
@@ -229,6 +231,20 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	return took.Fresh
 }
 
+// offerSpares is like offer, but labels the samples with an origin that the store assumes to hold them. That witness is
+// enough, because no member has space for a second copy.
+func offerSpares(t *testing.T, s *Samples, all [][]float32) (fresh int) {
+	t.Helper()
+	origin := testutil.Must(pki.NewIdentity(rand.NewChaCha8([32]byte{150})))
+	testutil.NoError(t, s.SetMembers(sampleTime, Members{Running: []Member{{ID: origin.ID(), Older: true}}}))
+
+	items := [][]byte{append([]byte{itemManifest}, testutil.Must(manifest.Sign(origin, 2, manifest.SetOf([]uint64{1}))).Encoded...)}
+	for _, sample := range all {
+		items = append(items, entry{version: 1, label: label{origin.ID(), 1}, labeled: true, values: appendValues(nil, sample)}.encode())
+	}
+	return testutil.Must(s.Accept(sampleTime, &Pull{}, items)).Fresh
+}
+
 // tombstonesFor returns the items that delete the first version of each sample.
 func tombstonesFor(all [][]float32) (items [][]byte) {
 	for _, sample := range all {
@@ -269,10 +285,10 @@ func TestFullSetIsUniform(t *testing.T) {
 		testutil.NoError(t, err)
 		s.limits.samples = own + slots
 		for range 5 { // the first third is offered five times, before the rest
-			offer(t, s, series(1, offered/3, 1))
+			offerSpares(t, s, series(1, offered/3, 1))
 		}
-		offer(t, s, series(1+offered/3, 2*offered/3, 1))
-		if n := offer(t, s, series(1, offered, 1)); n != 0 {
+		offerSpares(t, s, series(1+offered/3, 2*offered/3, 1))
+		if n := offerSpares(t, s, series(1, offered, 1)); n != 0 {
 			t.Errorf("%d displaced samples were accepted again, want 0", n)
 		}
 		// Each third of the offered samples must fill about a third of the slots.
@@ -301,7 +317,6 @@ func TestFullSetIsUniform(t *testing.T) {
 		responder := openDir(t, t.TempDir()).Samples()
 		_, _, err = loadSamples(responder, series(1, offered, 1))
 		testutil.NoError(t, err)
-		pullWith(t, &Pull{}, s, responder) // fetches the labels
 		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{phase: phaseSamples}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sent %d samples that the full store would not keep (error %v), want 0", len(items)-1, err)
@@ -322,7 +337,7 @@ func TestLoadDisplacesReceivedSamples(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(10_000, 10, 1))
 	testutil.NoError(t, err)
-	offer(t, s, series(1, 50, 1))
+	offerSpares(t, s, series(1, 50, 1))
 	// The store is now full, with 10 own samples and 50 received ones.
 	s.limits.samples = 60
 	l, err := s.Begin(sampleTime, LoadOptions{})
@@ -359,7 +374,7 @@ func TestScanDuringLoad(t *testing.T) {
 	// One Pass reads only part of the 2500 samples, so the load begins in the middle of a scan.
 	_, err := s.Pass()
 	testutil.NoError(t, err)
-	l, err := s.Begin(sampleTime, LoadOptions{})
+	l, err := s.Begin(sampleTime, LoadOptions{Replace: true})
 	testutil.NoError(t, err)
 	testutil.NoError(t, l.Add([]float32{1, 2})) // another dimension, so all received samples are dropped
 	testutil.NoError(t, l.stage(t.Context()))

@@ -121,8 +121,8 @@ func (s *rangeSet) len() (n int) {
 	if s == nil {
 		return numRanges
 	}
-	for _, b := range s {
-		n += bits.OnesCount8(b)
+	for i := 0; i < len(s); i += 8 {
+		n += bits.OnesCount64(binary.BigEndian.Uint64(s[i:]))
 	}
 	return n
 }

@@ -28,6 +28,9 @@ type Load struct {
 	Removed   int // samples of earlier loads that a replacing load deleted
 	Displaced int // received samples that were dropped because the store is full
 
+	// FindSpares is called before a commit that needs witnesses for n received samples. It may be nil.
+	FindSpares func(ctx context.Context, n int)
+
 	s         *Samples
 	opt       LoadOptions
 	now       time.Time
@@ -69,6 +72,17 @@ func (e fullError) Error() string {
 
 func (e fullError) Unwrap() error { return ErrFull }
 
+// A lastCopiesError is ErrFull for a load that fits only in place of received samples that have no witness.
+type lastCopiesError struct{ samples, limit int }
+
+func (e lastCopiesError) Error() string {
+	return fmt.Sprintf("nothing was loaded, because the node holds at most %d samples, and would have to drop %d of other nodes "+
+		"that may have no other copy; raise data.capacity, load fewer samples, try again while this node and their origins are running, "+
+		"or delete them with g2g data purge or g2g data clear --received", e.limit, e.samples)
+}
+
+func (e lastCopiesError) Unwrap() error { return ErrFull }
+
 // Begin starts a load. It returns ErrLoading if another one is in progress.
 func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
 	l = &Load{s: s, opt: opt, now: now, limit: s.Capacity(), spool: newSpool(s.dir)}
@@ -85,8 +99,7 @@ func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
 		return nil, err
 	}
 
-	// Own samples that stay fix the dimension. Received samples do not, because a load can displace them.
-	if !opt.Replace && l.ownBefore() > 0 {
+	if !opt.Replace && l.before.Count > 0 {
 		l.dimension = l.before.Dimension
 	}
 	return l, nil
@@ -174,12 +187,21 @@ func (l *Load) CommitContext(ctx context.Context) (Stat, error) {
 		l.err = l.stage(ctx)
 	}
 	if l.err == nil {
+		l.findSpares(ctx)
 		l.err = ctx.Err()
 	}
 	if l.err != nil {
 		return Stat{}, errors.Join(fmt.Errorf("load data: %w", l.err), l.Abort())
 	}
 	return l.finish()
+}
+
+// findSpares calls FindSpares if the staged load displaces samples. Those that it claims cannot make space.
+func (l *Load) findSpares(ctx context.Context) {
+	_, displaced := l.predict()
+	if displaced > 0 && l.FindSpares != nil {
+		l.FindSpares(ctx, displaced+len(l.claimed))
+	}
 }
 
 // finish commits a staged load.
@@ -192,13 +214,16 @@ func (l *Load) finish() (Stat, error) {
 
 	predicted, displaced := l.predict()
 	if l.opt.DryRun {
-		l.Displaced = displaced
-		return predicted, nil
+		return l.finishDryRun(predicted, displaced)
 	}
 
+	// The lock is held from the check to the end, so that the witnesses remain.
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.s.loading = false
+	if err := l.checkSpares(displaced); err != nil {
+		return Stat{}, errors.Join(fmt.Errorf("load data: %w", err), l.s.settle(l.now))
+	}
 
 	var stat Stat
 	err := l.s.write("load", l.now, func(t *sampleTx) error { return l.decide(t, predicted.Count) })
@@ -214,6 +239,42 @@ func (l *Load) finish() (Stat, error) {
 
 	l.Displaced = displaced
 	return stat, nil
+}
+
+func (l *Load) finishDryRun(predicted Stat, displaced int) (Stat, error) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if err := l.checkSpares(displaced); err != nil {
+		return Stat{}, fmt.Errorf("load data: %w", err)
+	}
+	l.Displaced = displaced
+	return predicted, nil
+}
+
+// checkSpares returns ErrFull unless the load can displace that many received samples without dropping one that may be
+// the last copy. The caller holds s.mu.
+func (l *Load) checkSpares(displaced int) error {
+	if displaced == 0 {
+		return nil
+	}
+
+	var spares int
+	err := l.s.read(func(t *sampleTx) error {
+		spares = t.countSpares(minWitnesses, displaced+len(l.claimed))
+		for _, ref := range l.claimed { // they become the node's own
+			if t.isSpare(l.keys.at(ref.position)[:], minWitnesses) {
+				spares--
+			}
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return inFile(err)
+	case spares < displaced:
+		return lastCopiesError{samples: displaced - spares, limit: l.limit}
+	}
+	return nil
 }
 
 // decide is the transaction after which the load is certain to take effect, and to leave count samples.
@@ -260,7 +321,7 @@ func (l *Load) decide(t *sampleTx, count int) error {
 
 // predict returns the statistics that the store has after the load, and how many received samples no longer fit.
 func (l *Load) predict() (stat Stat, displaced int) {
-	// Received samples keep only the capacity that own samples leave, and are all dropped if the dimension changes.
+	// Received samples keep only the capacity that own samples leave, and are all dropped if a replacement changes the dimension.
 	received := max(0, l.before.Received-len(l.claimed)) // samples can arrive during a dry run
 	dimension := l.before.Dimension
 	if l.dimension != 0 && l.dimension != dimension {

@@ -85,12 +85,22 @@ func (m *sampleModel) running() []*modelNode {
 	return slices.DeleteFunc(slices.Clone(m.nodes), func(n *modelNode) bool { return n.retired })
 }
 
+// announce tells a node that all origins hold their samples, so that a full store can drop any replica.
+func (m *sampleModel) announce(n *modelNode) {
+	var members Members
+	for _, origin := range m.nodes {
+		members.Running = append(members.Running, Member{ID: origin.id, Older: true})
+	}
+	testutil.NoError(m.t, n.dir.Samples().SetMembers(m.now, members))
+}
+
 // step advances the clock and runs one random operation on a random node.
 func (m *sampleModel) step() {
 	m.now = m.now.Add(time.Duration(m.random.IntN(2000)) * time.Microsecond)
 	nodes := m.running()
 	n, peer := nodes[m.random.IntN(len(nodes))], nodes[m.random.IntN(len(nodes))]
 	s := n.dir.Samples()
+	m.announce(n)
 	testutil.Must(s.Pass()) // the changes happen at any point of a scan, which must not mistake them for damage
 	switch op := m.random.IntN(100); {
 	case op < 25: // a load, which replaces the earlier ones if op < 15
@@ -184,6 +194,8 @@ func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) 
 	if stepsUntilCrash < 0 {
 		testutil.NoError(m.t, n.dir.Close())
 		m.open(n, path)
+		m.announce(n)
+		testutil.Must(n.dir.Samples().Trim(m.t.Context(), m.now)) // an interrupted load keeps all replicas
 	}
 	if own := m.loadedAt(n); maps.Equal(own, after) {
 		n.own = after

@@ -47,7 +47,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		return s.read(func(t *sampleTx) (err error) {
 			s.received.Store(int64(t.stat.Received))
 			t.publishUsage()
-			s.hash.Store(t.index.hash())
+			t.publishHashes()
 			if sum, err = t.verifyNext(); err == nil {
 				sum, err = t.published(sum)
 			}

@@ -31,6 +31,7 @@ type sampleTx struct {
 
 	capacity   int
 	overflowed bool // see keyOverflowed
+	toMove     int  // caches witnessesToMove; 0 until then
 
 	manifests  map[pki.ID]manifest.Manifest // a cache
 	cachedRuns int
@@ -139,7 +140,7 @@ func (t *sampleTx) end() error {
 
 // saveTotals stores the summary of the samples, and how many of them were received.
 func saveTotals(tx *bbolt.Tx, stat Stat) error {
-	received := binary.BigEndian.AppendUint64(nil, uint64(stat.Received)) //nolint:gosec // at most MaxCapacity
+	received := binary.BigEndian.AppendUint64(nil, uint64(stat.Received)) //nolint:gosec // at most maxStored
 	return errors.Join(put(tx, bucketMeta, keyReceived, received), put(tx, bucketMeta, keySum, stat.Sum.AppendBinary(nil)))
 }
 
@@ -149,8 +150,13 @@ func (t *sampleTx) publish() {
 	t.publishUsage()
 	t.s.toggleRanges(t.toggled)
 	if t.indexed {
-		t.s.hash.Store(t.index.hash())
+		t.publishHashes()
 	}
+}
+
+func (t *sampleTx) publishHashes() {
+	t.s.hash.Store(t.index.hash())
+	t.s.manifestHash.Store(t.index.ManifestHash)
 }
 
 var errDetached error = remedied{errors.New("the file was deleted or moved while the node was running"), "restart the node"}
@@ -204,17 +210,18 @@ func (t *sampleTx) unmarkReceived(key []byte) error {
 	return t.bucket(bucketReceived).Delete(t.rankedKey(key))
 }
 
-// add stores a received sample without a label. A full store accepts it only in place of a less wanted one.
-func (t *sampleTx) add(e entry) (added bool, err error) {
+// add stores a received sample without a label. A full store accepts it only in place of another.
+func (t *sampleTx) add(e entry, makeSpace spaceMaker) (added bool, err error) {
 	key := e.key
 	if t.full() {
-		if ok, err := t.makeSpaceFor(key); err != nil || !ok {
+		t.overflowed = true
+		if ok, err := makeSpace(key); err != nil || !ok {
 			return false, err
 		}
 	}
 
 	t.s.share.reconsider(key)
-	t.s.share.changes.gain(key)
+	t.s.share.changes.gain(rangeOfKey(key))
 	if err := t.count(key, e.sample, (*signature.Sum).Add); err != nil {
 		return false, err
 	}
@@ -244,7 +251,7 @@ func (t *sampleTx) remove(key []byte) error {
 	if err := t.count(key, sample, (*signature.Sum).Remove); err != nil {
 		return err
 	}
-	t.s.share.changes.lose(key)
+	t.s.share.changes.lose(rangeOfKey(key))
 	t.s.share.confirmations.forget(key)
 
 	if _, labeled := t.label(key); !labeled {
@@ -277,5 +284,5 @@ func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum
 
 // recount updates the statistics after a change of their sum.
 func (t *sampleTx) recount() {
-	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
+	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most maxStored
 }

@@ -28,6 +28,8 @@ const (
 	// MaxCapacity is the highest capacity. Beyond it, a load's index of keys would not fit a small heap, and the limit
 	// on a manifest would make most scattered deletions renumber and resend the surviving samples.
 	MaxCapacity = 1_000_000
+	// maxStored is the most samples in a file. A load that is interrupted can leave all received ones beside its own.
+	maxStored = 2 * MaxCapacity
 	// MaxSampleBytes is the most bytes of values at the default capacity. The file is larger, with free and partly
 	// full pages.
 	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize
@@ -120,6 +122,9 @@ type Samples struct {
 	wroteRecent bool // this process has written keyRecent
 
 	configured atomic.Int64 // see SetCapacity
+
+	manifestHash atomic.Uint64 // as of the last Pass or commit
+	handedOver   atomic.Uint64 // counts the offers of leaving members that were stored
 
 	received atomic.Int64          // as of the last Pass
 	hash     atomic.Uint64         // as of the last Pass or commit
@@ -374,15 +379,15 @@ func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 	if stat.Sum, err = signature.ParseSum(b); err != nil {
 		return Stat{}, 0, damaged(bucketMeta, keySum, "%w", err)
 	}
-	if stat.Sum.Count() > MaxCapacity {
+	if stat.Sum.Count() > maxStored {
 		return Stat{}, 0, damaged(bucketMeta, keySum, "sample count %d exceeds the maximum", stat.Sum.Count())
 	}
 	received, err := number(tx, keyReceived)
 	if err != nil {
 		return Stat{}, 0, err
 	}
-	stat.Received = int(min(received, stat.Sum.Count()))                     //nolint:gosec // at most MaxCapacity
-	stat.Count, stat.Dimension = int(stat.Sum.Count()), stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
+	stat.Received = int(min(received, stat.Sum.Count()))                     //nolint:gosec // at most maxStored
+	stat.Count, stat.Dimension = int(stat.Sum.Count()), stat.Sum.Dimension() //nolint:gosec // at most maxStored
 	stat.Bytes = int64(stat.Count) * int64(stat.Dimension) * valueSize
 	return stat, load, nil
 }

@@ -3,9 +3,7 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
-	"maps"
 	"slices"
-	"time"
 
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
@@ -33,10 +31,19 @@ type preference struct {
 	self  pki.ID
 	order [numRanges]uint16
 	place [numRanges]uint16
+	first int // the number of ranges in which no member outranks this one
+	early int // the number in which this one is among the safeWitnesses best
+
+	// Caches:
+	span struct {
+		after, last int
+		ranges      rangeSet
+	}
+	ahead map[pki.ID]rangeSet
 }
 
 func newPreference(self pki.ID, others []pki.ID) *preference {
-	p := &preference{self: self}
+	p := &preference{self: self, ahead: map[pki.ID]rangeSet{}}
 	var ahead [numRanges]int // the number of members that outrank this one
 	for keyRange := range uint16(numRanges) {
 		p.order[keyRange] = keyRange
@@ -44,6 +51,12 @@ func newPreference(self pki.ID, others []pki.ID) *preference {
 			if outranks(other, self, uint64(keyRange)) {
 				ahead[keyRange]++
 			}
+		}
+		if ahead[keyRange] == 0 {
+			p.first++
+		}
+		if ahead[keyRange] < safeWitnesses {
+			p.early++
 		}
 	}
 
@@ -66,116 +79,47 @@ func (p *preference) before(end int) (ranges rangeSet) {
 	return ranges
 }
 
-// Members is what a full store must know about the other members to decide which samples it keeps.
-type Members struct {
-	// Sharing lists the members that keep a share of the ranges, even if they are briefly absent.
-	Sharing []pki.ID
-	// Running lists the members whose word on the samples that they hold is valid. A member that restarts must be
-	// missing from it at least once.
-	Running []pki.ID
-	// Older lists the running members that cannot say which samples they hold. They are assumed to hold their own.
-	Older []pki.ID
+// between returns the ranges whose place is above after, and at most last.
+func (p *preference) between(after, last int) rangeSet {
+	if p.span.after != after || p.span.last != last {
+		p.span.after = after
+		p.span.last = last
+		p.span.ranges = p.before(last + 1).minus(p.before(after + 1))
+	}
+	return p.span.ranges
+}
+
+// aheadOf returns the ranges in which a member does not outrank this one.
+func (p *preference) aheadOf(member pki.ID) rangeSet {
+	ranges, ok := p.ahead[member]
+	if ok {
+		return ranges
+	}
+	for keyRange := range uint64(numRanges) {
+		if !outranks(member, p.self, keyRange) {
+			ranges.add(keyRange)
+		}
+	}
+	p.ahead[member] = ranges
+	return ranges
 }
 
 // A share is what a store knows in memory about the ranges that it keeps.
 type share struct {
-	sharing []pki.ID        // sorted; until SetMembers is called, as saved in the file
-	running map[pki.ID]bool // nil until SetMembers is called
-	older   map[pki.ID]bool
+	sharing []pki.ID // sorted; until SetMembers is called, as saved in the file
+	running map[pki.ID]Member
 	unsaved bool // the file has other members than sharing
 
-	preference *preference // nil until it is needed
-	last       frontier    // of the received samples
-	edge       frontier    // of the received samples that are safe to drop
+	partialView bool
+
+	preference *preference                 // nil until it is needed
+	frontiers  [safeWitnesses + 1]frontier // of the received samples with at least that many witnesses
 
 	confirmations confirmations
 	inventories   inventories
 	ownInventory  inventory     // a cache
 	changes       *rangeChanges // nil until a pull needs them
 	summary       shareSummary
-}
-
-// SetMembers tells the store about the other members. A full store saves them, so that it keeps the same share while
-// its node is stopped or starting.
-func (s *Samples) SetMembers(now time.Time, members Members) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.share.setRunning(setOf(members.Running), setOf(members.Older))
-	s.share.setSharing(members.Sharing)
-
-	return s.locked("save members", func(*Dir) error {
-		var mustSave bool
-		err := s.read(func(t *sampleTx) error {
-			mustSave = s.share.unsaved && t.full()
-			if t.partial() {
-				t.edge() // finding it can take seconds in a large store, for which a heartbeat must not wait
-			}
-			return nil
-		})
-		if err != nil || !mustSave {
-			return err
-		}
-		return s.write("save members", now, func(*sampleTx) error { return nil })
-	})
-}
-
-func (sh *share) setSharing(members []pki.ID) {
-	members = slices.SortedFunc(slices.Values(members), pki.ID.Compare)
-	if sh.sharing != nil && slices.Equal(members, sh.sharing) {
-		return
-	}
-	sh.sharing = append([]pki.ID{}, members...) // not nil, even if it is empty
-	sh.unsaved = true
-	sh.preference = nil
-}
-
-func (sh *share) setRunning(running, older map[pki.ID]bool) {
-	if sh.running != nil && maps.Equal(running, sh.running) && maps.Equal(older, sh.older) {
-		return
-	}
-	for id := range sh.running {
-		if !running[id] {
-			sh.confirmations.revoke()
-		}
-	}
-	sh.running = running
-	sh.older = older
-	sh.inventories.keepThoseOf(running)
-	sh.edge = frontier{place: sh.last.place}
-}
-
-func setOf(members []pki.ID) map[pki.ID]bool {
-	set := make(map[pki.ID]bool, len(members))
-	for _, id := range members {
-		set[id] = true
-	}
-	return set
-}
-
-// SavedMembers returns the members that shared the ranges when a full store last knew them. It returns none for a
-// store that is not full, whose list may be arbitrarily old.
-func (s *Samples) SavedMembers() (members []pki.ID, err error) {
-	err = s.use("read members", func(*Dir) error {
-		return s.read(func(t *sampleTx) error {
-			if t.full() {
-				members = t.savedMembers()
-			}
-			return nil
-		})
-	})
-	return members, err
-}
-
-// savedMembers reads keyMembers. The list is only a hint, so a damaged one counts as empty.
-func (t *sampleTx) savedMembers() []pki.ID {
-	members := []pki.ID{}
-	ids, _ := get(t.Tx, bucketMeta, keyMembers)
-	for id := range slices.Chunk(ids, len(pki.ID{})) {
-		if len(id) == len(pki.ID{}) {
-			members = append(members, pki.ID(id))
-		}
-	}
-	return members
 }
 
 // saveShare stores whether samples are missing for lack of capacity, and the members if they have changed.
@@ -216,8 +160,8 @@ func (t *sampleTx) share() *share {
 	}
 	if sh.preference == nil || sh.preference.self != t.index.Owner {
 		sh.preference = newPreference(t.index.Owner, sh.sharing)
-		sh.last = frontier{place: numRanges - 1}
-		sh.edge = frontier{place: numRanges - 1}
+		sh.frontiers[0] = frontier{place: numRanges - 1}
+		sh.reconsiderAll()
 	}
 	return sh
 }
@@ -236,11 +180,12 @@ func (t *sampleTx) representative() *rangeSet {
 	if !t.partial() || t.stat.Received == 0 {
 		return nil
 	}
+	preference := t.share().preference
 	end := t.edge()
-	if end < 0 { // no sample is known to be safe to drop
-		end = t.lastPlace()
+	if end < 0 { // no sample is known to be spare, so only the most wanted ranges are likely to be complete
+		end = min(t.lastPlace(), preference.first-1)
 	}
-	return new(t.share().preference.before(end + 1))
+	return new(preference.before(end + 1))
 }
 
 // rangeOfKey returns the range that holds a key.

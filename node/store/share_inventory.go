@@ -1,7 +1,7 @@
 package store
 
 import (
-	"maps"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/pki"
@@ -15,6 +15,7 @@ import (
 type inventory struct {
 	of      manifest.Header
 	serials manifest.Set
+	samples int // the size of serials, up to MaxCapacity
 }
 
 // inventories holds those of the running origins. Together, they have at most maxCachedRuns runs.
@@ -32,25 +33,41 @@ func (all *inventories) set(origin pki.ID, inv inventory) {
 	if all.runs+len(inv.serials) > maxCachedRuns {
 		inv.serials = nil
 	}
+	for _, run := range inv.serials {
+		inv.samples = min(inv.samples+int(min(run.To-run.From, MaxCapacity)), MaxCapacity)
+	}
 	all.runs += len(inv.serials)
 	all.byOrigin[origin] = inv
 }
 
-// keepThoseOf drops the inventories of the members that are not running.
-func (all *inventories) keepThoseOf(running map[pki.ID]bool) {
-	maps.DeleteFunc(all.byOrigin, func(origin pki.ID, inv inventory) bool {
-		if !running[origin] {
-			all.runs -= len(inv.serials)
+func (all *inventories) remove(origin pki.ID) {
+	all.runs -= len(all.byOrigin[origin].serials)
+	delete(all.byOrigin, origin)
+}
+
+// InventoryPulls returns a pull for each running origin whose current inventory is unknown, as they all are to a store
+// that is not full. Its first request asks for the inventory, and is possible during a load.
+func (s *Samples) InventoryPulls(now time.Time) (pulls []*Pull, err error) {
+	err = s.inspect("list origins", now, func(t *sampleTx) error {
+		for id, m := range s.share.running {
+			p := &Pull{Peer: id, Confirms: !m.Older, phase: phaseInventory}
+			t.updateCoverage(p)
+			if t.lacksInventory(p) {
+				pulls = append(pulls, p)
+			}
 		}
-		return !running[origin]
+		return nil
 	})
+	return pulls, err
 }
 
 // needsInventory reports whether the store should ask a pull's peer for its inventory. The pull's coverage must be
 // current.
-func (t *sampleTx) needsInventory(p *Pull) bool {
+func (t *sampleTx) needsInventory(p *Pull) bool { return t.full() && t.lacksInventory(p) }
+
+func (t *sampleTx) lacksInventory(p *Pull) bool {
 	sh, current := &t.s.share, p.coverage.manifest
-	if !t.full() || !p.Confirms || !sh.running[p.Peer] || !p.coverage.peerIsOrigin() {
+	if !p.Confirms || !sh.runs(p.Peer) || !p.coverage.peerIsOrigin() {
 		return false
 	}
 	return sh.inventories.byOrigin[p.Peer].of != current
@@ -59,9 +76,10 @@ func (t *sampleTx) needsInventory(p *Pull) bool {
 // acceptInventory records the inventory of a pull's peer. The pull's coverage must be current.
 func (t *sampleTx) acceptInventory(p *Pull, serials manifest.Set) {
 	sh := &t.s.share
-	if sh.running[p.Peer] {
+	if sh.runs(p.Peer) {
 		sh.inventories.set(p.Peer, inventory{of: p.coverage.manifest, serials: serials})
-		sh.edge = frontier{place: sh.last.place}
+		sh.reconsiderAll()
+		t.toMove = 0
 	}
 }
 

@@ -14,8 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -37,6 +39,7 @@ type shareNetwork struct {
 	joined   int
 	running  []*sharer
 	absent   []pki.ID // stopped members that still count
+	hidden   int      // how many running members each store does not know
 }
 
 func newShareNetwork(t *testing.T, seed byte, capacity int) *shareNetwork {
@@ -98,12 +101,21 @@ func (nw *shareNetwork) announce() {
 
 func (nw *shareNetwork) membersFor(n *sharer) (members Members) {
 	for _, other := range nw.running {
-		if other != n {
-			members.Running = append(members.Running, other.id)
+		if nw.sees(n, other) {
+			members.Running = append(members.Running, Member{ID: other.id, Capacity: nw.capacity, Offers: true})
+			members.Sharing = append(members.Sharing, other.id)
 		}
 	}
-	members.Sharing = slices.Concat(members.Running, nw.absent)
+	members.Sharing = append(members.Sharing, nw.absent...)
+	members.Partial = nw.hidden > 0
 	return members
+}
+
+// sees reports whether a store knows a running member. Each store lacks other members.
+func (nw *shareNetwork) sees(n, other *sharer) bool {
+	distance := func(m *sharer) uint64 { return signature.Mix(n.id.Prefix() + 2*m.id.Prefix()) }
+	further := lists.Count(nw.running, func(m *sharer) bool { return m != n && distance(m) > distance(other) })
+	return n != other && further >= nw.hidden
 }
 
 // transfer runs one request of n's pull from peer if that could achieve anything, and reports whether it did.
@@ -113,7 +125,7 @@ func (nw *shareNetwork) transfer(n, peer *sharer, limit int) (asked bool) {
 	}
 	p := n.pulls[peer]
 	p.PeerHash = peer.Hash()
-	if n == peer || !testutil.Must(n.Unfinished(sampleTime, []*Pull{p}))[0] {
+	if !nw.sees(n, peer) || !testutil.Must(n.Unfinished(sampleTime, []*Pull{p}))[0] {
 		return false
 	}
 	request := testutil.Must(n.Request(sampleTime, p, limit))
@@ -142,9 +154,15 @@ func (nw *shareNetwork) settle() {
 func (nw *shareNetwork) copies() map[int]int {
 	copies := map[int]int{}
 	for _, n := range nw.running {
-		for v := range firstValues(nw.t, n.Samples) {
-			copies[v]++
-		}
+		testutil.NoError(nw.t, n.inspect("list", sampleTime, func(tx *sampleTx) error {
+			tx.walk(0, nil, func(e entry) bool {
+				if e.values != nil {
+					copies[int(decodeValues(e.values)[0])]++
+				}
+				return true
+			})
+			return nil
+		}))
 	}
 	return copies
 }
@@ -297,24 +315,6 @@ func TestSettledStoreRefills(t *testing.T) {
 	}
 }
 
-// A load displaces the samples of an absent origin last.
-func TestLoadDisplacesTheLastCopiesLast(t *testing.T) {
-	nw := newShareNetwork(t, 5, 90)
-	absent, n := nw.join(30), nw.join(0)
-	nw.join(60)
-	nw.settle()
-	nw.kill(absent)
-
-	_, _, err := loadSamples(n.Samples, series(originSpacing, 60, 1))
-	testutil.NoError(t, err)
-	held := firstValues(t, n.Samples)
-	for v := range 30 {
-		if !held[v] {
-			t.Fatalf("the load displaced sample %d of the absent origin", v)
-		}
-	}
-}
-
 // A peer cannot confirm samples unasked, in ranges where it ranks lower, or that the store does not hold.
 func TestConfirmationsAreChecked(t *testing.T) {
 	nw := newShareNetwork(t, 6, 200)
@@ -339,16 +339,24 @@ func TestConfirmationsAreChecked(t *testing.T) {
 	if _, err := n.Accept(sampleTime, &Pull{Peer: peer.id}, items); !errors.Is(err, ErrItems) {
 		t.Errorf("confirmations that were not requested: got %v, want ErrItems", err)
 	}
-	testutil.Must(n.Accept(sampleTime, &Pull{Peer: peer.id, last: request{kind: requestConfirm}}, items))
-	if got := len(n.share.confirmations.prefixes); got != want || want == 0 {
+	testutil.Must(n.Accept(sampleTime, &Pull{Peer: peer.id, last: request{kind: requestConfirm}, revoked: n.Revocations()}, items))
+	if got := n.confirmed(); got != want || want == 0 {
 		t.Errorf("recorded %d confirmations, want %d", got, want)
 	}
 
 	// The peer may have dropped its copies since, relying on the member that stops.
 	nw.kill(nw.join(0))
-	if got := len(n.share.confirmations.prefixes); got != 0 {
+	if got := n.confirmed(); got != 0 {
 		t.Errorf("%d confirmations outlived the death of another member", got)
 	}
+}
+
+// confirmed returns the number of samples for which the store holds a confirmation.
+func (n *sharer) confirmed() (samples int) {
+	for _, prefixes := range n.share.confirmations.byRange {
+		samples += len(prefixes)
+	}
+	return samples
 }
 
 // An inventory must have been requested and be well-formed, waits for a batch that holds it, and takes limited memory.

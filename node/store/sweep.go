@@ -186,17 +186,23 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	excess := t.stat.Count + int(staged.Count()) - int(cmp.Or(finalCount, MaxSamples)) //nolint:gosec // at most MaxCapacity
+	excess := t.stat.Count + int(staged.Count()) - int(cmp.Or(finalCount, MaxSamples)) //nolint:gosec // at most maxStored
+	witnesses := minWitnesses
 	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
 		excess = t.stat.Count
+		witnesses = 0
 		if excess > t.stat.Received {
 			return false, fmt.Errorf("%w: samples of another dimension are in the way of the pending load", ErrDamaged)
 		}
 	}
-	if excess = min(excess, t.stat.Received); excess > 0 {
+	// After a crash, the witnesses are unknown. The store then stays above its capacity until Trim has found new ones.
+	if excess > 0 {
 		t.overflowed = true
-		return false, t.evict(min(excess, t.s.batchSize(t.stat.Dimension)))
+		dropped, err := t.evict(min(excess, t.s.batchSize(t.stat.Dimension)), witnesses)
+		if err != nil || dropped > 0 {
+			return false, err
+		}
 	}
 
 	t.index.SampleHash ^= binary.BigEndian.Uint64(b)

@@ -44,6 +44,7 @@ func Table() []Rule {
 		{Method: gossippb.Gossip_Push_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Nominations_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Transfer_FullMethodName, Server: true},
+		{Method: gossippb.Gossip_Offer_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Claim_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Reach_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Relay_FullMethodName, Server: true},

@@ -386,8 +386,8 @@ type Self struct {
 	// The hash of the data that this node publishes, as opaque text; empty if there is none. Nodes
 	// with the same hash hold the same data.
 	DataHash string `protobuf:"bytes,58,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
-	// True if this node or a peer is full and lacks samples of the other, so that some samples may
-	// have no replica.
+	// True if the network holds more samples than a node can store, and some of this node's samples
+	// have no other copy, or the node cannot tell.
 	DataOverCapacity bool `protobuf:"varint,59,opt,name=data_over_capacity,json=dataOverCapacity,proto3" json:"data_over_capacity,omitempty"`
 	// The verdict on all active peers. It is "off" if this node does not replicate. Otherwise, it is
 	// "same" if at least one active peer is "same" and every other one is "same" or "off", "different"
@@ -396,8 +396,11 @@ type Self struct {
 	// not compare data.
 	DataSync        string             `protobuf:"bytes,60,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
 	WaitingSessions []*WaitingSessions `protobuf:"bytes,61,rep,name=waiting_sessions,json=waitingSessions,proto3" json:"waiting_sessions,omitempty"` // Up to 64, the longest wait first.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// True if the network holds more samples than a node can store, but each of this node's samples has
+	// another copy, and the running members in its view know of the same loads and deletions.
+	DataReplicated bool `protobuf:"varint,62,opt,name=data_replicated,json=dataReplicated,proto3" json:"data_replicated,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Self) Reset() {
@@ -848,6 +851,13 @@ func (x *Self) GetWaitingSessions() []*WaitingSessions {
 		return x.WaitingSessions
 	}
 	return nil
+}
+
+func (x *Self) GetDataReplicated() bool {
+	if x != nil {
+		return x.DataReplicated
+	}
+	return false
 }
 
 // WaitingSessions are the open calls and tunnels to one service on a connection that has no path
@@ -8444,12 +8454,13 @@ func (*WatchStopRequest) Descriptor() ([]byte, []int) {
 // StopReport counts what a node has cut off by stopping.
 type StopReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeoutMs     int64                  `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that applied.
-	Calls         uint32                 `protobuf:"varint,2,opt,name=calls,proto3" json:"calls,omitempty"`                          // Calls and tunnels that were still open then, including those with unread responses.
-	Unconfirmed   uint32                 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`              // Other connections whose callers had not confirmed all responses.
-	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                      // Connections between other members. A relay cannot see whether they had calls.
-	Absent        uint32                 `protobuf:"varint,5,opt,name=absent,proto3" json:"absent,omitempty"`                        // Calls and tunnels that were waiting for their callers, and ended before the timeout.
-	Paused        uint32                 `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`                        // Connections that are not lost, because a restart has kept them.
+	TimeoutMs     int64                  `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`    // The stop.timeout that applied.
+	Calls         uint32                 `protobuf:"varint,2,opt,name=calls,proto3" json:"calls,omitempty"`                             // Calls and tunnels that were still open then, including those with unread responses.
+	Unconfirmed   uint32                 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                 // Other connections whose callers had not confirmed all responses.
+	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                         // Connections between other members. A relay cannot see whether they had calls.
+	Absent        uint32                 `protobuf:"varint,5,opt,name=absent,proto3" json:"absent,omitempty"`                           // Calls and tunnels that were waiting for their callers, and ended before the timeout.
+	Paused        uint32                 `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`                           // Connections that are not lost, because a restart has kept them.
+	LastCopies    uint32                 `protobuf:"varint,7,opt,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // Samples that the node could not hand over, and that may have no other copy.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8522,6 +8533,13 @@ func (x *StopReport) GetAbsent() uint32 {
 func (x *StopReport) GetPaused() uint32 {
 	if x != nil {
 		return x.Paused
+	}
+	return 0
+}
+
+func (x *StopReport) GetLastCopies() uint32 {
+	if x != nil {
+		return x.LastCopies
 	}
 	return 0
 }
@@ -10173,7 +10191,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x95\x10\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xbe\x10\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -10240,7 +10258,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tdata_hash\x18: \x01(\tR\bdataHash\x12,\n" +
 	"\x12data_over_capacity\x18; \x01(\bR\x10dataOverCapacity\x12\x1b\n" +
 	"\tdata_sync\x18< \x01(\tR\bdataSync\x12H\n" +
-	"\x10waiting_sessions\x18= \x03(\v2\x1d.g2g.admin.v1.WaitingSessionsR\x0fwaitingSessionsJ\x04\b\x0e\x10\x0f\"\xb9\x01\n" +
+	"\x10waiting_sessions\x18= \x03(\v2\x1d.g2g.admin.v1.WaitingSessionsR\x0fwaitingSessions\x12'\n" +
+	"\x0fdata_replicated\x18> \x01(\bR\x0edataReplicatedJ\x04\b\x0e\x10\x0f\"\xb9\x01\n" +
 	"\x0fWaitingSessions\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10907,7 +10926,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x12\n" +
-	"\x10WatchStopRequest\"\xad\x01\n" +
+	"\x10WatchStopRequest\"\xce\x01\n" +
 	"\n" +
 	"StopReport\x12\x1d\n" +
 	"\n" +
@@ -10916,7 +10935,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x03 \x01(\rR\vunconfirmed\x12\x18\n" +
 	"\arelayed\x18\x04 \x01(\rR\arelayed\x12\x16\n" +
 	"\x06absent\x18\x05 \x01(\rR\x06absent\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\rR\x06paused\"\x10\n" +
+	"\x06paused\x18\x06 \x01(\rR\x06paused\x12\x1f\n" +
+	"\vlast_copies\x18\a \x01(\rR\n" +
+	"lastCopies\"\x10\n" +
 	"\x0eRestartRequest\"\x8a\x01\n" +
 	"\x0fRestartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +

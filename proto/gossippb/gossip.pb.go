@@ -3685,6 +3685,160 @@ func (x *TransferResponse) GetMore() bool {
 	return false
 }
 
+// OfferRequest holds questions about samples, or samples to keep. See "Offer".
+type OfferRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each is the number of a bucket, followed by the first 52 bits of the caller's hash of it.
+	Buckets []uint64 `protobuf:"fixed64,1,rep,packed,name=buckets,proto3" json:"buckets,omitempty"`
+	// Each is the first 8 bytes of a sample's hash.
+	Samples []uint64 `protobuf:"fixed64,2,rep,packed,name=samples,proto3" json:"samples,omitempty"`
+	// Manifests, column names and samples, as in a `TransferResponse`.
+	Items [][]byte `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`
+	// Set if the caller is stopping.
+	Leaving       bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferRequest) Reset() {
+	*x = OfferRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferRequest) ProtoMessage() {}
+
+func (x *OfferRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferRequest.ProtoReflect.Descriptor instead.
+func (*OfferRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *OfferRequest) GetBuckets() []uint64 {
+	if x != nil {
+		return x.Buckets
+	}
+	return nil
+}
+
+func (x *OfferRequest) GetSamples() []uint64 {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+func (x *OfferRequest) GetItems() [][]byte {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *OfferRequest) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+type OfferResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each of `buckets`, whether the responder has the same hash. Then for each of `samples`, whether it holds it.
+	Held []bool `protobuf:"varint,1,rep,packed,name=held,proto3" json:"held,omitempty"`
+	// Set if the responder has stored all items, except for samples that it knows to be deleted.
+	Accepted bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// Set if the responder drops samples that have only one witness.
+	Scarce bool `protobuf:"varint,3,opt,name=scarce,proto3" json:"scarce,omitempty"`
+	// The XOR of the hashes of the responder's manifests, before it stored any item.
+	Manifests uint64 `protobuf:"fixed64,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	// The XOR of the hashes of its buckets at that time.
+	SampleHash    uint64 `protobuf:"fixed64,5,opt,name=sample_hash,json=sampleHash,proto3" json:"sample_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferResponse) Reset() {
+	*x = OfferResponse{}
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferResponse) ProtoMessage() {}
+
+func (x *OfferResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferResponse.ProtoReflect.Descriptor instead.
+func (*OfferResponse) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *OfferResponse) GetHeld() []bool {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *OfferResponse) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *OfferResponse) GetScarce() bool {
+	if x != nil {
+		return x.Scarce
+	}
+	return false
+}
+
+func (x *OfferResponse) GetManifests() uint64 {
+	if x != nil {
+		return x.Manifests
+	}
+	return 0
+}
+
+func (x *OfferResponse) GetSampleHash() uint64 {
+	if x != nil {
+		return x.SampleHash
+	}
+	return 0
+}
+
 // ClaimRequest forwards a joining node's claim from the acceptor to the nominator, which verifies
 // the claim independently.
 type ClaimRequest struct {
@@ -3704,7 +3858,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3870,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3883,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -3795,7 +3949,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3807,7 +3961,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3820,7 +3974,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -3877,7 +4031,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +4043,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4056,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -3995,7 +4149,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4161,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4174,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -4077,7 +4231,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4243,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4256,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -4134,7 +4288,7 @@ type QueryAnswers struct {
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4300,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4313,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -4214,7 +4368,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4380,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4393,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *QueryMember) GetNode() []byte {
@@ -4307,7 +4461,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[54]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4473,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[54]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4486,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{54}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LookupRequest) GetPeer() string {
@@ -4458,7 +4612,7 @@ type AdmissionRecord struct {
 
 func (x *AdmissionRecord) Reset() {
 	*x = AdmissionRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[55]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4624,7 @@ func (x *AdmissionRecord) String() string {
 func (*AdmissionRecord) ProtoMessage() {}
 
 func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[55]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4637,7 @@ func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
 func (*AdmissionRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{55}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AdmissionRecord) GetContact() *Envelope {
@@ -4589,7 +4743,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4755,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4768,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -4663,7 +4817,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[57]
+	mi := &file_gossippb_gossip_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4829,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[57]
+	mi := &file_gossippb_gossip_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4842,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{57}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -4778,7 +4932,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_gossippb_gossip_proto_msgTypes[58]
+	mi := &file_gossippb_gossip_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4790,7 +4944,7 @@ func (x *Diagnosis) String() string {
 func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[58]
+	mi := &file_gossippb_gossip_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4803,7 +4957,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{58}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Diagnosis) GetFindings() []string {
@@ -4861,7 +5015,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[59]
+	mi := &file_gossippb_gossip_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +5027,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[59]
+	mi := &file_gossippb_gossip_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5040,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{59}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -5215,7 +5369,19 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\baccepted\x18\x03 \x01(\bR\baccepted\"<\n" +
 	"\x10TransferResponse\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\fR\x05items\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xfd\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"r\n" +
+	"\fOfferRequest\x12\x18\n" +
+	"\abuckets\x18\x01 \x03(\x06R\abuckets\x12\x18\n" +
+	"\asamples\x18\x02 \x03(\x06R\asamples\x12\x14\n" +
+	"\x05items\x18\x03 \x03(\fR\x05items\x12\x18\n" +
+	"\aleaving\x18\x04 \x01(\bR\aleaving\"\x96\x01\n" +
+	"\rOfferResponse\x12\x12\n" +
+	"\x04held\x18\x01 \x03(\bR\x04held\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x16\n" +
+	"\x06scarce\x18\x03 \x01(\bR\x06scarce\x12\x1c\n" +
+	"\tmanifests\x18\x04 \x01(\x06R\tmanifests\x12\x1f\n" +
+	"\vsample_hash\x18\x05 \x01(\x06R\n" +
+	"sampleHash\"\xfd\x01\n" +
 	"\fClaimRequest\x12\x1b\n" +
 	"\ttoken_key\x18\x01 \x01(\fR\btokenKey\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.g2g.gossip.v1.ModeR\x04mode\x121\n" +
@@ -5329,7 +5495,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
 	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xb0\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xf4\n" +
 	"\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
@@ -5348,6 +5514,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"Broadcasts\x12 .g2g.gossip.v1.BroadcastsRequest\x1a!.g2g.gossip.v1.BroadcastsResponse\x12T\n" +
 	"\vRevocations\x12!.g2g.gossip.v1.RevocationsRequest\x1a\".g2g.gossip.v1.RevocationsResponse\x12O\n" +
 	"\bTransfer\x12\x1e.g2g.gossip.v1.TransferRequest\x1a\x1f.g2g.gossip.v1.TransferResponse(\x010\x01\x12B\n" +
+	"\x05Offer\x12\x1b.g2g.gossip.v1.OfferRequest\x1a\x1c.g2g.gossip.v1.OfferResponse\x12B\n" +
 	"\x05Claim\x12\x1b.g2g.gossip.v1.ClaimRequest\x1a\x1c.g2g.gossip.v1.ClaimResponse\x12F\n" +
 	"\x05Relay\x12\x1b.g2g.gossip.v1.RelayRequest\x1a\x1c.g2g.gossip.v1.RelayResponse(\x010\x01\x12J\n" +
 	"\aInspect\x12\x1d.g2g.gossip.v1.InspectRequest\x1a\x1e.g2g.gossip.v1.InspectResponse0\x01B'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
@@ -5365,7 +5532,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -5416,19 +5583,21 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*BroadcastsResponse)(nil),  // 46: g2g.gossip.v1.BroadcastsResponse
 	(*TransferRequest)(nil),     // 47: g2g.gossip.v1.TransferRequest
 	(*TransferResponse)(nil),    // 48: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 49: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 50: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 51: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 52: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 53: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 54: g2g.gossip.v1.QueryAnswers
-	(*QueryMember)(nil),         // 55: g2g.gossip.v1.QueryMember
-	(*LookupRequest)(nil),       // 56: g2g.gossip.v1.LookupRequest
-	(*AdmissionRecord)(nil),     // 57: g2g.gossip.v1.AdmissionRecord
-	(*RecordVersion)(nil),       // 58: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 59: g2g.gossip.v1.LookupRecord
-	(*Diagnosis)(nil),           // 60: g2g.gossip.v1.Diagnosis
-	(*QueryAnswer)(nil),         // 61: g2g.gossip.v1.QueryAnswer
+	(*OfferRequest)(nil),        // 49: g2g.gossip.v1.OfferRequest
+	(*OfferResponse)(nil),       // 50: g2g.gossip.v1.OfferResponse
+	(*ClaimRequest)(nil),        // 51: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 52: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 53: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 54: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 55: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 56: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 57: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 58: g2g.gossip.v1.LookupRequest
+	(*AdmissionRecord)(nil),     // 59: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 60: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 61: g2g.gossip.v1.LookupRecord
+	(*Diagnosis)(nil),           // 62: g2g.gossip.v1.Diagnosis
+	(*QueryAnswer)(nil),         // 63: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -5474,16 +5643,16 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	44, // 40: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
 	0,  // 41: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
 	2,  // 42: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	53, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	54, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	61, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	55, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	55, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	56, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	63, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	57, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
 	1,  // 47: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	58, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	60, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
 	2,  // 49: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	2,  // 50: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	3,  // 51: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	60, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
+	62, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
 	4,  // 53: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
 	12, // 54: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
 	14, // 55: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
@@ -5494,36 +5663,38 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	23, // 60: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
 	27, // 61: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
 	16, // 62: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	51, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	53, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
 	37, // 64: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
 	40, // 65: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
 	45, // 66: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
 	42, // 67: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
 	47, // 68: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	49, // 69: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 70: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	31, // 71: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
-	5,  // 72: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 73: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 74: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 75: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	35, // 76: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 77: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 78: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 79: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 80: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 81: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	52, // 82: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	38, // 83: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	41, // 84: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	46, // 85: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	43, // 86: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	48, // 87: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	50, // 88: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 89: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	32, // 90: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
-	72, // [72:91] is the sub-list for method output_type
-	53, // [53:72] is the sub-list for method input_type
+	49, // 69: g2g.gossip.v1.Gossip.Offer:input_type -> g2g.gossip.v1.OfferRequest
+	51, // 70: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 71: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	31, // 72: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
+	5,  // 73: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 74: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 75: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 76: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	35, // 77: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 78: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 79: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 80: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 81: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 82: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	54, // 83: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	38, // 84: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	41, // 85: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	46, // 86: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	43, // 87: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	48, // 88: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	50, // 89: g2g.gossip.v1.Gossip.Offer:output_type -> g2g.gossip.v1.OfferResponse
+	52, // 90: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 91: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	32, // 92: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
+	73, // [73:93] is the sub-list for method output_type
+	53, // [53:73] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
 	53, // [53:53] is the sub-list for extension extendee
 	0,  // [0:53] is the sub-list for field type_name
@@ -5544,7 +5715,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[50].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[52].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -5554,7 +5725,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

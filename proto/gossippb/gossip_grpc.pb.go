@@ -150,6 +150,7 @@ const (
 	Gossip_Broadcasts_FullMethodName  = "/g2g.gossip.v1.Gossip/Broadcasts"
 	Gossip_Revocations_FullMethodName = "/g2g.gossip.v1.Gossip/Revocations"
 	Gossip_Transfer_FullMethodName    = "/g2g.gossip.v1.Gossip/Transfer"
+	Gossip_Offer_FullMethodName       = "/g2g.gossip.v1.Gossip/Offer"
 	Gossip_Claim_FullMethodName       = "/g2g.gossip.v1.Gossip/Claim"
 	Gossip_Relay_FullMethodName       = "/g2g.gossip.v1.Gossip/Relay"
 	Gossip_Inspect_FullMethodName     = "/g2g.gossip.v1.Gossip/Inspect"
@@ -198,6 +199,8 @@ type GossipClient interface {
 	Revocations(ctx context.Context, in *RevocationsRequest, opts ...grpc.CallOption) (*RevocationsResponse, error)
 	// Transfer returns replicated data that the caller is missing.
 	Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error)
+	// Offer asks which samples the responder holds, or asks it to keep some that have no other copy.
+	Offer(ctx context.Context, in *OfferRequest, opts ...grpc.CallOption) (*OfferResponse, error)
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
@@ -378,6 +381,16 @@ func (c *gossipClient) Transfer(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Gossip_TransferClient = grpc.BidiStreamingClient[TransferRequest, TransferResponse]
 
+func (c *gossipClient) Offer(ctx context.Context, in *OfferRequest, opts ...grpc.CallOption) (*OfferResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OfferResponse)
+	err := c.cc.Invoke(ctx, Gossip_Offer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *gossipClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimResponse)
@@ -463,6 +476,8 @@ type GossipServer interface {
 	Revocations(context.Context, *RevocationsRequest) (*RevocationsResponse, error)
 	// Transfer returns replicated data that the caller is missing.
 	Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error
+	// Offer asks which samples the responder holds, or asks it to keep some that have no other copy.
+	Offer(context.Context, *OfferRequest) (*OfferResponse, error)
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
@@ -525,6 +540,9 @@ func (UnimplementedGossipServer) Revocations(context.Context, *RevocationsReques
 }
 func (UnimplementedGossipServer) Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error {
 	return status.Error(codes.Unimplemented, "method Transfer not implemented")
+}
+func (UnimplementedGossipServer) Offer(context.Context, *OfferRequest) (*OfferResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Offer not implemented")
 }
 func (UnimplementedGossipServer) Claim(context.Context, *ClaimRequest) (*ClaimResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Claim not implemented")
@@ -808,6 +826,24 @@ func _Gossip_Transfer_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Gossip_TransferServer = grpc.BidiStreamingServer[TransferRequest, TransferResponse]
 
+func _Gossip_Offer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OfferRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GossipServer).Offer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Gossip_Offer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GossipServer).Offer(ctx, req.(*OfferRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Gossip_Claim_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimRequest)
 	if err := dec(in); err != nil {
@@ -902,6 +938,10 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Revocations",
 			Handler:    _Gossip_Revocations_Handler,
+		},
+		{
+			MethodName: "Offer",
+			Handler:    _Gossip_Offer_Handler,
 		},
 		{
 			MethodName: "Claim",

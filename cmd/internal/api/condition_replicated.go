@@ -14,6 +14,9 @@ func evaluateReplicated(p Picture, o *outcome) {
 	switch {
 	case self.DataSync == SyncSame:
 		o.Met, o.Seen = true, coverage.String()
+	case self.Replicated:
+		o.Met = true
+		o.Seen = "the network holds more samples than a node can store, and each sample of this node has another copy"
 	case self.Network == "":
 		o.Seen = "not in a network"
 		o.hint = "join a network with g2g join"

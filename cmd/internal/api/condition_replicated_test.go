@@ -94,9 +94,14 @@ func TestReplicated(t *testing.T) {
 		{
 			name: "over capacity", snapshot: nodeWithData(SyncDifferent, different),
 			edit: func(s *adminpb.Self) { s.DataOverCapacity = true },
-			seen: "the network holds more samples than a node can store, so some may have no replica; " +
+			seen: "the network holds more samples than a node can store, and some may have no replica; " +
 				"checked 1 of 1 other member: 1 different",
 			who: []string{"d differs"}, hint: "back up",
+		},
+		{
+			name: "over capacity with replicas", snapshot: nodeWithData(SyncDifferent, different),
+			edit: func(s *adminpb.Self) { s.DataReplicated = true }, met: true,
+			seen: "the network holds more samples than a node can store, and each sample of this node has another copy",
 		},
 		{
 			name: "no data", snapshot: nodeWithData(SyncUnknown, unknown), edit: withoutData,

@@ -16,7 +16,7 @@ const (
 )
 
 const (
-	capacityWarning = "the network holds more samples than a node can store, so some may have no replica"
+	capacityWarning = "the network holds more samples than a node can store, and some may have no replica"
 	// CapacityAdvice is the remedy for samples that may have no replica.
 	CapacityAdvice = "raise data.capacity, back up the nodes that load data, or load fewer samples"
 )

@@ -127,8 +127,8 @@ has never held data has no hash.
 
 If the node is running, the command also shows the rates of replication over the last ten seconds,
 its progress, and whether this node's data.rate is the limit. A capacity line ("over_capacity" in
-JSON) appears once this node or a peer is full, and therefore lacks samples that the other has. The
-network then holds more samples than a node can store, so some may have no replica.`,
+JSON) appears if the network holds more samples than a node can store, and some of this node's have
+no other copy or the node cannot tell.`,
 		Example: "  g2g data stat\n  g2g data stat -o json | jq -r .hash",
 		Args:    cli.ExactArgs(0),
 	}

@@ -32,11 +32,13 @@ loads nothing, reports the problem and exits with status 1. With --skip-incomple
 and counts the rows that lack a value, but fails if no row remains.
 
 With --replace, the command also deletes any sample that was loaded on this node earlier and is not
-in FILE. These deletions replicate to peers too. If the dimension changes, the command warns, and on
-a terminal it asks for confirmation.
+in FILE. These deletions replicate to peers too. Samples of another dimension than the stored ones
+need --replace, which then also drops the samples that came from peers. The command warns of that,
+and on a terminal it asks for confirmation.
 
-A node that is full drops samples that it received from peers in favor of its own. The command warns
-if that happens, because those samples may then have no replica.
+A node that is full drops samples that it received from peers in favor of its own, and the command
+warns of that. It drops only those that a running member has confirmed. If there are too few, or the
+node is stopped, the command loads nothing.
 
 With --dry-run, the command still validates the whole file.`
 
@@ -131,8 +133,8 @@ func planLoad(ctx context.Context, d sampleStore, o loadOptions) (plan loadPlan,
 	}
 
 	plan.appends = !o.replace && plan.before.Received < plan.before.Count
-	if plan.appends {
-		plan.Dimension = plan.before.Dimension // otherwise the load replaces the stored samples
+	if !o.replace && plan.before.Count > 0 {
+		plan.Dimension = plan.before.Dimension
 	}
 	if plan.appends || plan.before.Received > 0 {
 		plan.Order = plan.before.columns
@@ -199,7 +201,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		p.clear()
 		a.Warn("%s", warning)
 	}
-	if plan.changesDimension(report) && o.replace && !o.yes && !o.dryRun {
+	if plan.changesDimension(report) && !o.yes && !o.dryRun {
 		p.clear()
 		if err := confirmReplace(ctx, a, o.fromStdin); err != nil {
 			return errors.Join(err, load.Abort())

@@ -32,7 +32,7 @@ func withStoppedData(a *cli.App, dir string, noNode error, use func(sampleStore)
 }
 
 // stoppedCapacity returns data.capacity for a stopped node. The node's own environment or program may set a value that
-// this command does not see, and assuming a lower one would make a load drop replicas. Unless a value is configured
+// this command does not see, and assuming a lower one would make a load fail. Unless a value is configured
 // here, the capacity is therefore at least the one that the node last had.
 func stoppedCapacity(a *cli.App, dir string, samples *store.Samples) int {
 	loaded, err := config.Load(dir, a.Getenv, nil)
@@ -109,6 +109,5 @@ func (l stoppedLoad) Commit(columns []string) (loadedView, error) {
 	stat, err := l.commit()
 	return loadedView{
 		Added: l.Added, Duplicates: l.Duplicate, Removed: l.Removed, Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,
-		displaces: l.Displaced > 0,
 	}, err
 }

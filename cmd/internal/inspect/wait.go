@@ -22,7 +22,8 @@ Conditions:
   healthy          this node reports no findings in g2g status, not even warnings
   converged        this node and its active peers agree on which members are alive
   replicated       every active peer that replicates holds the same data as this node, and
-                   there is at least one
+                   there is at least one; over capacity, each of this node's samples has
+                   another copy, and its deletions have reached the running members
   peers>=N         number of known peers, in any state or mode
   alive==N         number of server-mode peers that are alive; you can also count
                    late, dead, left, evicted or unreachable peers

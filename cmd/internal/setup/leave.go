@@ -20,32 +20,36 @@ import (
 // exitTimeout is longer than a node takes to leave and exit, not counting stop.timeout.
 const exitTimeout = 15 * time.Second
 
-// leave stops the node, waits for its exit, and warns of what it has cut.
-func leave(ctx context.Context, a *cli.App, node *api.Client) error {
+// leave stops the node, waits for its exit, and warns of what it has cut. It returns the number of samples that the node
+// could not hand over.
+func leave(ctx context.Context, a *cli.App, node *api.Client) (lastCopies int, err error) {
 	canRestart := node.CanRestart(ctx)
 
 	// Ask for the report first, because the node may be gone a moment after Leave.
 	stop, err := node.RPC.WatchStop(ctx, &adminpb.WatchStopRequest{})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := node.Leave(ctx); err != nil {
-		return err
+		return 0, err
 	}
 	if err := awaitExit(ctx, a, node); err != nil {
-		return err
+		return 0, err
 	}
 
 	report, err := stop.Recv()
 	if err != nil && status.Code(err) != codes.Unimplemented { // a node before 0.8 may have no report
-		a.Warn("the node exited before it had finished stopping, and may have cut calls")
+		return 0, &cli.Failure{
+			Why:  errors.New("the node exited before it had finished stopping, and may have cut calls or kept the last copies of samples"),
+			Hint: "check its log, and keep its data directory", Code: cli.ExitUnreachable,
+		}
 	}
 	warnOfTimeout(a, report)
 	warnOfLostPaths(a, report)
 	if canRestart && report.GetCalls() > 0 {
 		a.Hint("to restart a node without cutting its TCP connections, use g2g restart instead")
 	}
-	return nil
+	return int(report.GetLastCopies()), nil
 }
 
 // warnOfTimeout prints what a report, which may be nil, says that stop.timeout has cut.
@@ -119,12 +123,16 @@ func NewLeaveCommand(a *cli.App) *cobra.Command {
 and stops the node. Peers show the node as left rather than dead. If the node had to cut calls or
 connections, the command warns with their number, and still exits with status 0.
 
+In the same time, the node hands over the samples that may have no other copy, unless no other
+member replicates them. If any remain, the node still stops and keeps them on disk, but the command
+exits with status 3. It also does if the node is killed before it has finished stopping.
+
 An SSH session through this node ends too, so you need another way in to start the node again.
 To apply settings or a new binary without ending it, use "g2g restart" instead.
 
 The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
 new token. To revoke the credentials, for example when you decommission the machine, use
-"g2g evict" before you stop the node.`,
+"g2g evict". An evicted node hands nothing over, so stop a node that you trust first.`,
 		Example: "  g2g leave",
 		Args:    cli.ExactArgs(0),
 	}
@@ -146,8 +154,18 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
 			restartHint = "to start it again, restart the program that embeds it"
 		}
-		if err := leave(c.Context(), a, node); err != nil {
+		lastCopies, err := leave(c.Context(), a, node)
+		if err != nil {
 			return err
+		}
+		if lastCopies > 0 {
+			return &cli.Failure{
+				Why: fmt.Errorf("the node in %s has left, but could not hand over %s that may have no copy on a running member",
+					dir, cli.Count(lastCopies, "sample")),
+				Hint: `keep its data directory, which still holds them; to retire the node, start it again, run "g2g wait --for replicated", ` +
+					"and raise data.capacity on the other members if that fails",
+				Code: cli.ExitUnreachable,
+			}
 		}
 
 		a.Note("the node in %s has left; %s", dir, restartHint)

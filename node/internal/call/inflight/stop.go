@@ -100,4 +100,5 @@ type Losses struct {
 	Absent      int           // calls that were waiting for their callers, and ended before the timeout
 	Relayed     int           // connections between other members, which may have carried calls
 	Paused      int           // connections that are not lost, because a restart has kept them
+	LastCopies  int           // samples that may have no copy on a running member
 }

@@ -322,6 +322,16 @@ func (h *Hub) Attached(id pki.ID) bool {
 	return h.edges[keyOf(id)].attached()
 }
 
+// Served returns the edges that have a session or a connection.
+func (h *Hub) Served() (edges []pki.ID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, e := range h.edges {
+		edges = append(edges, e.id)
+	}
+	return edges
+}
+
 // Idle reports whether the hub has no edges, so that no connection can be for it.
 func (h *Hub) Idle() bool {
 	h.mu.Lock()

@@ -50,7 +50,9 @@ type Picture struct {
 
 	Waiting []WaitingSessions // the longest wait first
 
-	DataOverCapacity bool // whether capacity keeps this node and a peer from holding the same samples
+	// If capacity keeps the nodes from holding the same samples:
+	DataOverCapacity bool // whether some of this node's samples may have no other copy
+	DataReplicated   bool // whether all have one, and the members know of the same loads and deletions
 
 	DataAdvice      string // what to do about DataError, if that is known
 	IsolationError  string // why the node reaches no peer, once it has warned of that

@@ -97,6 +97,18 @@ func (r *Relays) Movable(ctx context.Context) (connections int) {
 	return connections
 }
 
+// IsOnlyRelay reports whether an edge that has a session or a connection here may have no other relay.
+func (r *Relays) IsOnlyRelay(ctx context.Context) (only bool) {
+	edges := r.Hub.Served()
+	if len(edges) == 0 {
+		return false
+	}
+	err := r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
+		only = slices.ContainsFunc(edges, func(id pki.ID) bool { return !r.hasOtherRelay(m, id) })
+	})
+	return err != nil || only
+}
+
 func (r *Relays) hasOtherRelay(m *gossip.Machine, edge pki.ID) bool {
 	return slices.ContainsFunc(m.Relays(edge), func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) })
 }

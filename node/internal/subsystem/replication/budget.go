@@ -53,6 +53,9 @@ func (b *budget) debt() time.Duration {
 	return 0
 }
 
+// isExhausted reports whether the budget is overdrawn by a whole burst.
+func (b *budget) isExhausted() bool { return b.limiter.Tokens() <= -float64(b.limiter.Burst()) }
+
 // maxBatch returns the largest batch of samples that the rate allows.
 func (b *budget) maxBatch() int { return transfers.BulkLimit(float64(b.limiter.Limit())) }
 

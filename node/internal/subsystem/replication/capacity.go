@@ -12,43 +12,24 @@ import (
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
-// capacityPatience is how long a full store must differ from a peer's before the node reports a shortfall. Until then, the
-// peer's count may be from before a deletion.
-const capacityPatience = 10 * time.Second
-
 // capacityHint is the remedy for a network that holds more samples than a node can store.
 const capacityHint = "raise data.capacity, back up the nodes that load data, or load fewer samples"
 
-// checkCapacity records whether the network holds more samples than fit on a node. That is evident once this node and
-// a peer hold different samples, although the one that has fewer is full.
-//
-// The shortfall is not a finding, because keeping a share is the documented behavior, and g2g wait --for
-// healthy must keep passing.
-func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []transfers.Candidate) {
-	if _, isSamples := source.(sampleSource); !isSamples || !f.lacksCapacity(candidates) {
-		f.fullSince = time.Time{}
-		f.overCapacity.Store(false)
-		return
-	}
-	if f.fullSince.IsZero() {
-		f.fullSince = now
-	}
-	if now.Sub(f.fullSince) < capacityPatience || f.overCapacity.Load() {
-		return
-	}
-	f.overCapacity.Store(true)
-	f.warn("the network holds more samples than a node can store, so some may have no replica",
-		"limit", f.Dir.Samples().Capacity(), "hint", capacityHint)
+// checkCapacity records whether the network holds more samples than fit on a node. That is evident once this node has
+// declined a sample, or once it and a peer hold different samples although the one that has fewer is full.
+func (f *fetcher) checkCapacity(source dataSource, candidates []transfers.Candidate) {
+	_, isSamples := source.(sampleSource)
+	f.overCapacity.Store(isSamples && (f.Dir.Samples().Usage().Partial || f.lacksCapacity(candidates)))
 }
 
 // lacksCapacity reports whether capacity keeps this node and one of the candidates from holding the same samples.
 func (f *fetcher) lacksCapacity(candidates []transfers.Candidate) bool {
 	samples := f.Dir.Samples()
 	usage := samples.Usage()
-	f.full = usage.Count >= samples.Capacity()
+	full := usage.Count >= samples.Capacity()
 	count := uint64(usage.Count) //nolint:gosec // not negative
-	differing := f.differingPeers(samples.Hash(), usage.Partial, candidates)
-	return slices.ContainsFunc(differing, func(c transfers.Candidate) bool { return smallerIsFull(count, f.full, c) })
+	differing := f.differingPeers(samples.Hash(), candidates)
+	return slices.ContainsFunc(differing, func(c transfers.Candidate) bool { return smallerIsFull(count, full, c) })
 }
 
 // smallerIsFull reports whether, of this node and a peer, one that has no more samples than the other is full. If only
@@ -60,8 +41,8 @@ func smallerIsFull(count uint64, full bool, peer transfers.Candidate) bool {
 
 // differingPeers returns the candidates that hold other samples than those with the hash own. Differing hashes are not
 // enough, because they also differ until every node has heard of a change and has reported that. A transfer must have
-// shown other samples under the same manifests, or the store must be partial.
-func (f *fetcher) differingPeers(own uint64, partial bool, candidates []transfers.Candidate) (differing []transfers.Candidate) {
+// shown other samples under the same manifests.
+func (f *fetcher) differingPeers(own uint64, candidates []transfers.Candidate) (differing []transfers.Candidate) {
 	for _, c := range candidates {
 		p := f.peers[c.ID]
 		if p == nil {
@@ -70,7 +51,7 @@ func (f *fetcher) differingPeers(own uint64, partial bool, candidates []transfer
 		if c.Hash == own {
 			p.otherSamples = false // the nodes have converged since that transfer
 		}
-		if p.otherSamples || (partial && c.Hash != own) {
+		if p.otherSamples {
 			differing = append(differing, c)
 		}
 	}

@@ -15,7 +15,7 @@ func TestOnlyOtherSamplesShowMissingCapacity(t *testing.T) {
 	f := &fetcher{peers: map[pki.ID]*peerState{peer.id: peer}}
 	expect := func(when string, hash uint64, want bool) {
 		t.Helper()
-		if got := len(f.differingPeers(own, false, []transfers.Candidate{{ID: pki.ID{2}}, {ID: peer.id, Hash: hash}})) > 0; got != want {
+		if got := len(f.differingPeers(own, []transfers.Candidate{{ID: pki.ID{2}}, {ID: peer.id, Hash: hash}})) > 0; got != want {
 			t.Errorf("%s: got %t, want %t", when, got, want)
 		}
 	}

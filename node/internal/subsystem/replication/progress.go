@@ -47,8 +47,8 @@ func (f *fetcher) checkQuiet(now time.Time) {
 	if f.announced {
 		detail := fmt.Sprintf("fetched %d items in %s; peers have no new data",
 			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))
-		if f.full && !f.fullSince.IsZero() {
-			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples, so some may have no replica", f.Dir.Samples().Capacity())
+		if f.Dir.Samples().Usage().Partial {
+			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples", f.Dir.Samples().Capacity())
 		}
 		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
 	}

@@ -60,8 +60,8 @@ type Config struct {
 	AuthorizePurge func(ctx context.Context, origin pki.ID, founderSignature []byte) (time.Time, error)
 }
 
-// A Replicator exchanges data with peers. It implements [transport.Giver], and is safe for
-// concurrent use.
+// A Replicator exchanges data with peers. It implements [transport.Giver] and
+// [transport.Keeper], and is safe for concurrent use.
 type Replicator struct {
 	Config
 	in, out    budget
@@ -71,6 +71,11 @@ type Replicator struct {
 
 	overCapacity atomic.Bool // see checkCapacity
 	noSpace      atomic.Bool // the node cannot store a share of the network's samples
+	unreplicated atomic.Bool // over capacity, some samples may have no other copy
+	keeper       *keeper
+
+	// replicatedAt is the stamp of the last census if that was successful, and otherwise nil.
+	replicatedAt atomic.Pointer[store.CensusStamp]
 
 	mu      sync.Mutex
 	source  dataSource // nil for none
@@ -82,7 +87,7 @@ type Replicator struct {
 
 // New returns a Replicator that offers data. Call [Replicator.Fetch] to fetch data as well.
 func New(cfg Config) *Replicator {
-	r := &Replicator{Config: cfg, sending: map[pki.ID]bool{}, warned: map[string]time.Time{}}
+	r := &Replicator{Config: cfg, sending: map[pki.ID]bool{}, warned: map[string]time.Time{}, keeper: newKeeper()}
 	settings := cfg.Settings()
 	if settings.Signature.Source == config.SourceData {
 		r.source = sampleSource{r}
@@ -102,7 +107,8 @@ func (r *Replicator) Describe(p *report.Picture) {
 	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
 	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
 	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()
-	p.DataOverCapacity = r.overCapacity.Load()
+	p.DataOverCapacity = r.unreplicated.Load()
+	p.DataReplicated = r.isReplicated()
 }
 
 // InboundBudget returns how many bytes the node may fetch now. It is negative after an overdraft.
@@ -145,6 +151,12 @@ func (r *Replicator) currentSource() dataSource {
 		return nil
 	}
 	return r.source
+}
+
+// replicatesSamples reports whether the node exchanges the built-in samples.
+func (r *Replicator) replicatesSamples() bool {
+	_, isSamples := r.currentSource().(sampleSource)
+	return isSamples
 }
 
 // setSource makes a program's items the data to exchange, unless there is data already.

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -11,19 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	// absenceGrace is how long a member that has stopped keeps its share, so that a restart moves no samples.
-	absenceGrace = 10 * time.Minute
-
-	// arrivalDelay is how long a full store ignores a new member. The newcomer fetches its share before the others drop
-	// any of it, and the death of a member that it replaces is detected first. A starting node that has no saved members
-	// meanwhile learns of all of them.
-	arrivalDelay = 30 * time.Second
-
-	// maxArrival limits how long that delay starts over because the newcomer is still fetching. In a network that keeps
-	// loading samples, it never stops.
-	maxArrival = 10 * time.Minute
-)
+// absenceGrace is how long a member that has stopped keeps its share, so that a restart moves no samples.
+const absenceGrace = 10 * time.Minute
 
 // A roster derives the members among which a store chooses its share from a changing view. It does not read a clock.
 // The zero value is empty.
@@ -32,11 +22,7 @@ type roster struct{ members map[pki.ID]*rosterEntry }
 type rosterEntry struct {
 	seen        time.Time // when the view last listed the member as neither dead nor left
 	incarnation uint64    // 0 until the member is seen
-	countsFrom  time.Time
 	shares      bool
-	sharesFrom  time.Time
-	sharesBy    time.Time // the latest value of sharesFrom
-	dataHash    uint64
 }
 
 // restore adds the members that a store has saved, as if they had just been seen.
@@ -47,13 +33,8 @@ func (r *roster) restore(now time.Time, saved []pki.ID) {
 	}
 }
 
-// update applies the current view, and returns the members for a store that is full or not.
-func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool) (members store.Members) {
-	arrival := now
-	if full {
-		arrival = now.Add(arrivalDelay)
-	}
-
+// update applies the current view, and returns the members for the store.
+func (r *roster) update(now time.Time, holders []gossip.SampleHolder) (members store.Members) {
 	for _, h := range holders {
 		if h.State == view.Evicted {
 			delete(r.members, h.ID)
@@ -64,46 +45,29 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool)
 
 		e := r.members[h.ID]
 		if e == nil {
-			e = &rosterEntry{countsFrom: arrival}
+			e = &rosterEntry{}
 			r.members[h.ID] = e
 		}
-		e.updateShare(now, arrival, h)
+		e.shares = h.Shares
 		e.seen = now
 
 		// A member can restart with other samples before the view notices that it has stopped.
 		mayHaveRestarted := e.incarnation != 0 && e.incarnation != h.Incarnation
 		e.incarnation = h.Incarnation
-		if !h.Reachable || mayHaveRestarted || now.Before(e.countsFrom) {
-			continue
-		}
-		members.Running = append(members.Running, h.ID)
-		if !h.Confirms {
-			members.Older = append(members.Older, h.ID)
+		if h.Reachable && !mayHaveRestarted {
+			capacity := int(min(cmp.Or(h.Capacity, store.MaxSamples), store.MaxCapacity))
+			members.Running = append(members.Running, store.Member{ID: h.ID, Capacity: capacity, Older: !h.Confirms, Offers: h.Offers})
 		}
 	}
 
 	r.expire(now)
 	for id, e := range r.members {
-		if e.shares && !now.Before(e.sharesFrom) {
+		if e.shares {
 			members.Sharing = append(members.Sharing, id)
 		}
 	}
 	slices.SortFunc(members.Sharing, pki.ID.Compare)
 	return members
-}
-
-// updateShare decides from when a member's share counts. arrival is that time for a member that appears now.
-func (e *rosterEntry) updateShare(now, arrival time.Time, h gossip.SampleHolder) {
-	stillFetching := now.Before(e.sharesFrom) && h.DataHash != e.dataHash
-	switch {
-	case h.Shares && !e.shares:
-		e.sharesFrom = arrival
-		e.sharesBy = now.Add(maxArrival)
-	case stillFetching && arrival.Before(e.sharesBy):
-		e.sharesFrom = arrival
-	}
-	e.shares = h.Shares
-	e.dataHash = h.DataHash
 }
 
 // expire forgets the members whose grace has ended, and the longest absent ones beyond view.MaxFallen.

@@ -15,8 +15,8 @@ func holder(id pki.ID, state view.State, shares bool) gossip.SampleHolder {
 	return gossip.SampleHolder{Candidate: transfers.Candidate{ID: id, Shares: shares}, State: state, Incarnation: 1, Reachable: state == view.Alive}
 }
 
-// Each step shows the roster of a full store one member, or none, and says whether it then shares and runs.
-func TestRosterOfAFullStore(t *testing.T) {
+// Each step shows the roster one member, or none, and says whether it then shares and runs.
+func TestRoster(t *testing.T) {
 	id := pki.ID{1}
 	listed := func(state view.State, shares bool) []gossip.SampleHolder {
 		return []gossip.SampleHolder{holder(id, state, shares)}
@@ -36,11 +36,9 @@ func TestRosterOfAFullStore(t *testing.T) {
 		{"a late member is not relied on", time.Second, listed(view.Late, true), true, false},
 		{"it keeps its share for a while after it has left", absenceGrace, listed(view.Left, true), true, false},
 		{"then it loses it", time.Second, listed(view.Left, true), false, false},
-		{"a newcomer does not count at once", time.Second, listed(view.Alive, true), false, false},
-		{"but after the delay", arrivalDelay, listed(view.Alive, true), true, true},
+		{"a newcomer counts at once", time.Second, listed(view.Alive, true), true, true},
 		{"a member without space only runs", time.Second, listed(view.Alive, false), false, true},
-		{"its flag does not count at once", time.Second, listed(view.Alive, true), false, true},
-		{"but after the delay", arrivalDelay, listed(view.Alive, true), true, true},
+		{"it shares again once it has space", time.Second, listed(view.Alive, true), true, true},
 		{"an evicted member has no grace", time.Second, listed(view.Evicted, true), false, false},
 	}
 
@@ -49,37 +47,16 @@ func TestRosterOfAFullStore(t *testing.T) {
 	r.restore(now, []pki.ID{id})
 	for _, step := range steps {
 		now = now.Add(step.after)
-		got := r.update(now, step.view, true)
-		if shares, running := slices.Contains(got.Sharing, id), slices.Contains(got.Running, id); shares != step.shares || running != step.running {
+		got := r.update(now, step.view)
+		shares := slices.Contains(got.Sharing, id)
+		running := len(got.Running) == 1 && got.Running[0].ID == id
+		if shares != step.shares || running != step.running {
 			t.Errorf("%s: shares %t and runs %t, want %t and %t", step.what, shares, running, step.shares, step.running)
 		}
 	}
 }
 
-// A newcomer counts only once its samples have stopped changing, but no later than maxArrival.
-func TestRosterWaitsForAFetchingNewcomer(t *testing.T) {
-	for fetches, want := range map[time.Duration]time.Duration{time.Minute: time.Minute + arrivalDelay, time.Hour: maxArrival - time.Second} {
-		var r roster
-		start := time.Unix(0, 0)
-		r.restore(start, nil)
-		h := holder(pki.ID{1}, view.Alive, true)
-
-		var waited time.Duration
-		for ; waited < time.Hour; waited += time.Second {
-			if waited <= fetches {
-				h.DataHash++
-			}
-			if len(r.update(start.Add(waited), []gossip.SampleHolder{h}, true).Sharing) > 0 {
-				break
-			}
-		}
-		if waited != want {
-			t.Errorf("a newcomer that fetches for %s counts after %s, want %s", fetches, waited, want)
-		}
-	}
-}
-
-// A store with free space counts new members at once, and a stream of short-lived ones does not grow its roster.
+// A stream of short-lived members does not grow the roster.
 func TestRosterIsBounded(t *testing.T) {
 	var r roster
 	now := time.Unix(0, 0)
@@ -87,7 +64,7 @@ func TestRosterIsBounded(t *testing.T) {
 	for i := range 2 * view.MaxFallen {
 		id := pki.ID{byte(i >> 8), byte(i)}
 		now = now.Add(time.Millisecond)
-		got := r.update(now, []gossip.SampleHolder{holder(id, view.Alive, true)}, false).Sharing
+		got := r.update(now, []gossip.SampleHolder{holder(id, view.Alive, true)}).Sharing
 		if want := min(i, view.MaxFallen) + 1; len(got) != want || !slices.Contains(got, id) {
 			t.Fatalf("got %d members after %d have come, want %d including the last", len(got), i+1, want)
 		}

@@ -27,6 +27,7 @@ func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func(
 	if err != nil {
 		return loaded, orBusy(err)
 	}
+	load.FindSpares = r.findSparesForLoad
 	defer func() { // next may call runtime.Goexit, and Abort does nothing after Commit
 		if err := load.Abort(); err != nil {
 			r.Log.Error("failed to roll back data load", "error", err)
@@ -118,7 +119,7 @@ func (r *Replicator) State() (report.SampleState, error) {
 		return report.SampleState{}, err
 	}
 	columns, swapped, err := r.Dir.Samples().Columns()
-	return report.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.overCapacity.Load()}, err
+	return report.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
 }
 
 func statOf(s store.Stat) report.DataStat {

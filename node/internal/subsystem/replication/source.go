@@ -114,31 +114,38 @@ func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (b
 		p.otherSamples = !took.SameSamples
 	}
 
-	if took.Overrode {
-		s.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
-			"hint", "run g2g data clear here to delete them")
-	}
-	if took.Dropped > 0 {
-		s.Log.Warn("deleted samples that were loaded on this node, because peers hold a deletion that its samples.db had missed",
-			"samples", took.Dropped, "hint", "this is expected after a restore; run g2g data load again to bring them back")
-	}
-	if took.Merged {
-		s.warn("peers hold changes of this node that its samples.db had missed; keeping their samples and those loaded since",
-			"hint", "deleted samples may have returned; check the clock, and repeat any g2g data clear or load --replace")
-	}
-	if took.SwappedColumns {
-		s.warn("two nodes have loaded samples with the same column names in different orders, so their values are swapped",
-			"hint", "run g2g data load --replace on one of them, with the other's order in --columns; g2g data export on each names its order")
-	}
-	if took.NoRoom {
-		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
-			"limit_bytes", store.MaxManifestBytes)
-	}
-
+	s.logAccepted(took)
 	return batchResult{fresh: took.Fresh, more: took.More, larger: took.Stuck, disputes: took.Disputes}, orBusy(err)
 }
 
+// logAccepted logs what an operator must know about received items.
+func (r *Replicator) logAccepted(took store.Accepted) {
+	if took.Overrode {
+		r.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
+			"hint", "run g2g data clear here to delete them")
+	}
+	if took.Dropped > 0 {
+		r.Log.Warn("deleted samples that were loaded on this node, because peers hold a deletion that its samples.db had missed",
+			"samples", took.Dropped, "hint", "this is expected after a restore; run g2g data load again to bring them back")
+	}
+	if took.Merged {
+		r.warn("peers hold changes of this node that its samples.db had missed; keeping their samples and those loaded since",
+			"hint", "deleted samples may have returned; check the clock, and repeat any g2g data clear or load --replace")
+	}
+	if took.SwappedColumns {
+		r.warn("two nodes have loaded samples with the same column names in different orders, so their values are swapped",
+			"hint", "run g2g data load --replace on one of them, with the other's order in --columns; g2g data export on each names its order")
+	}
+	if took.NoRoom {
+		r.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
+			"limit_bytes", store.MaxManifestBytes)
+	}
+}
+
 func (s sampleSource) offer(_ context.Context, _ pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {
+	if s.Life.StopRequested.Reached() { // a member must not rely on this node's samples any longer
+		return nil, nil, nodeerr.ErrBusy
+	}
 	items, err := s.Dir.Samples().Answer(time.Now(), have, capacity)
 	return items, func([][]byte, bool) {}, err
 }

@@ -1,0 +1,101 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// slowOffer is the duration from which an offer halves the size of the next ones. It allows for the round trips in
+	// which the receiver makes space.
+	slowOffer = time.Second
+	// busyPatience is how long a courier repeats an offer to a busy member.
+	busyPatience = 5 * time.Second
+)
+
+var errTurnedOff = errors.New("replication was turned off")
+
+// A courier is a [store.Courier] that stays within data.rate. It goes before the peers that fetch from this node, because
+// its samples have no other copy.
+type courier struct {
+	*Replicator
+	urgent bool         // somebody waits for its questions, so they may overdraw the budget
+	batch  atomic.Int64 // for all members, because they may share a slow link
+}
+
+func (r *Replicator) newCourier(urgent bool) *courier {
+	c := &courier{Replicator: r, urgent: urgent}
+	c.batch.Store(2 * transfers.MinBatch)
+	return c
+}
+
+func (c *courier) BatchSize() int { return int(c.batch.Load()) }
+
+func (c *courier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (r transfers.Receipt, err error) {
+	err = whileBusy(ctx, func() (err error) {
+		r, err = c.sendOnce(ctx, to, o)
+		return err
+	})
+	if err != nil {
+		c.Log.Debug("failed to offer samples to a member", "peer", to.Short(), "error", err)
+	}
+	return r, err
+}
+
+func (c *courier) sendOnce(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
+	if err := c.pay(ctx, o); err != nil {
+		return transfers.Receipt{}, err
+	}
+
+	start := time.Now()
+	c.out.meter.Add(start, o.Size())
+	r, err := transport.SendOffer(ctx, c.channel(ctx, to), o)
+	c.in.meter.Add(time.Now(), len(r.Held))
+
+	switch batch := c.BatchSize(); {
+	case 2*o.Size() < batch: // a small offer says nothing about the link
+	case time.Since(start) >= slowOffer:
+		c.batch.Store(int64(max(batch/2, transfers.MinBatch)))
+	case err == nil:
+		c.batch.Store(int64(min(2*batch, transfers.MaxBatch)))
+	}
+	return r, err
+}
+
+// pay takes the size of an offer from the budget, and waits for that if the offer can wait.
+func (c *courier) pay(ctx context.Context, o transfers.Offer) error {
+	switch isQuestion := len(o.Items) == 0; {
+	case !c.replicatesSamples():
+		return errTurnedOff
+	case isQuestion && o.Leaving: // the time that is left belongs to the samples
+		return nil
+	case isQuestion && c.urgent && !c.out.isExhausted():
+		c.out.spend(o.Size())
+		return nil
+	}
+	return c.out.limiter.WaitN(ctx, o.Size())
+}
+
+// channel returns the channel for calls to a member that fit in one message.
+func (r *Replicator) channel(ctx context.Context, id pki.ID) *transport.Channel {
+	latestAddresses := func(ctx context.Context) []string { return r.AddressesOf(ctx, id) }
+	return r.Self.Member().Pool.Channel(id, latestAddresses(ctx), latestAddresses)
+}
+
+// whileBusy repeats a call while the peer is busy, for at most busyPatience.
+func whileBusy(ctx context.Context, call func() error) error {
+	deadline := time.Now().Add(busyPatience)
+	for {
+		err := call()
+		if !errors.Is(err, transport.ErrBusy) || time.Now().After(deadline) || !chans.Sleep(ctx, busyPause) {
+			return err
+		}
+	}
+}

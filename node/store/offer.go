@@ -1,0 +1,129 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file answers offers. See "Offer" in docs/internals/protocol.md.
+
+// rangeName combines the number of a range with the rest of its hash.
+func rangeName(keyRange, hash uint64) uint64 { return rangeStart(keyRange) | hash>>keyRangeBits }
+
+var errSuspect = errors.New("the stored samples may be damaged")
+
+// Examine answers the questions of a member's offer. It also returns by how many samples the items can exceed the
+// capacity, for which the caller should find spares before it calls [Samples.Keep].
+func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r transfers.Receipt, excess int, err error) {
+	if s.suspect.Load() {
+		return transfers.Receipt{}, 0, errSuspect
+	}
+	// A handover begins with an empty offer. The sender is about to rely on this node, which must not rely on it in turn.
+	if o.Leaving && o.Size() == 0 {
+		s.mu.Lock()
+		s.share.dismiss(from)
+		s.mu.Unlock()
+	}
+
+	r.Held = make([]bool, len(o.Ranges)+len(o.Samples))
+	err = s.inspect("answer offer", now, func(t *sampleTx) error {
+		for i, name := range o.Ranges {
+			r.Held[i] = name == rangeName(rangeOf(name), t.rangeHashes().ranges[rangeOf(name)])
+		}
+		for i, prefix := range o.Samples {
+			key, _ := t.find(prefix)
+			r.Held[len(o.Ranges)+i] = key != nil
+		}
+
+		if s.share.partialView {
+			s.share.vouch(o)
+		}
+
+		r.Scarce = t.dropsSecondCopies()
+		r.ManifestHash = t.index.ManifestHash
+		r.SampleHash = t.index.SampleHash
+		excess = max(0, lists.Count(o.Items, isSampleItem)-max(0, t.capacity-t.stat.Count))
+		return nil
+	})
+	return r, excess, err
+}
+
+// vouch forgets the confirmations in the ranges that an offer asks about, so that the store asks for them again before it
+// drops a sample that the sender relies on. In a partial view, they can outlive the copies: a witness may have dropped its
+// own, relying on members that have stopped unnoticed.
+func (sh *share) vouch(o transfers.Offer) {
+	for _, value := range slices.Concat(o.Ranges, o.Samples) {
+		keyRange := rangeOf(value)
+		if sh.confirmations.byRange[keyRange] != nil {
+			delete(sh.confirmations.byRange, keyRange)
+			sh.changes.gain(keyRange)
+		}
+	}
+}
+
+func isSampleItem(item []byte) bool {
+	return len(item) > 0 && (item[0] == itemSample || item[0] == itemLabeled)
+}
+
+func isOfferItem(item []byte) bool {
+	return isSampleItem(item) || (len(item) > 0 && (item[0] == itemManifest || item[0] == itemColumns))
+}
+
+// Keep stores the items of an offer, and returns the value of [transfers.Receipt.Accepted]. A full store accepts them outside its
+// share too, in place of spare samples. For a member that is leaving, that can be a second copy, because the offered one
+// is the last. If any item is malformed, Keep stores nothing and returns ErrItems.
+func (s *Samples) Keep(now time.Time, o transfers.Offer) (accepted bool, took Accepted, err error) {
+	if slices.ContainsFunc(o.Items, func(item []byte) bool { return !isOfferItem(item) }) {
+		return false, Accepted{}, fmt.Errorf("an offer has an item of another kind: %w", ErrItems)
+	}
+	a, err := parseAnswer(o.Items)
+	if err != nil {
+		return false, Accepted{}, err
+	}
+
+	witnesses := safeWitnesses
+	if o.Leaving {
+		witnesses = minWitnesses
+		defer s.handedOver.Add(1)
+	}
+	const what = "store offered data"
+	took, err = s.store(what, now, func(t *sampleTx, took *Accepted) error {
+		dropSpare := func([]byte) (bool, error) {
+			dropped, err := t.evict(1, witnesses)
+			return dropped > 0, err
+		}
+		if err := t.accept(now, a, dropSpare, took); err != nil {
+			return err
+		}
+		accepted, err = t.hasAll(a)
+		return err
+	})
+
+	// A disputed manifest may still override a purge, so its samples are not known to be deleted.
+	isSettled := err == nil && len(took.Disputes) == 0 && !took.NoRoom
+	return accepted && isSettled, took, err
+}
+
+// hasAll reports whether the store holds each sample of an answer, or knows that it was deleted.
+func (t *sampleTx) hasAll(a answer) (bool, error) {
+	for _, e := range a.entries {
+		deleted := e.version < t.version(e.key) && isTombstone(t.version(e.key))
+		if e.labeled {
+			m, err := t.manifest(e.label.origin)
+			if err != nil {
+				return false, err
+			}
+			deleted = e.label.serial < m.Version && !m.Live.Has(e.label.serial)
+		}
+		if !deleted && !t.holds(e.key) {
+			return false, nil
+		}
+	}
+	return true, nil
+}

@@ -1,0 +1,36 @@
+package transfers
+
+import "errors"
+
+// itemFrame is the overhead of an item in a message, in bytes.
+const itemFrame = 4
+
+// ErrNotReplicating refuses an [Offer] to a member that takes no part in the replication of samples, or is stopping.
+var ErrNotReplicating = errors.New("the member does not replicate samples")
+
+// An Offer asks a member which samples it holds, or asks it to keep some that have no other copy. See "Offer" in
+// docs/internals/protocol.md.
+type Offer struct {
+	Ranges  []uint64 // the number and the hash of each range of keys
+	Samples []uint64 // key prefixes
+	Items   [][]byte // samples to keep, and the manifests and column names of their origins
+	Leaving bool     // the sender is stopping
+}
+
+// Size returns about how many bytes the offer takes in a message.
+func (o Offer) Size() int {
+	size := 8 * (len(o.Ranges) + len(o.Samples))
+	for _, item := range o.Items {
+		size += len(item) + itemFrame
+	}
+	return size
+}
+
+// A Receipt answers an [Offer].
+type Receipt struct {
+	Held     []bool // for each of Ranges and then of Samples
+	Accepted bool   // the member has stored all Items, except for samples that were deleted
+	Scarce   bool   // the member drops samples that have only one witness
+
+	ManifestHash, SampleHash uint64
+}
