@@ -1,0 +1,328 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// leave stops a node gracefully, and returns how many last copies it reports and how long that took.
+func (tn *testNode) leave() (lastCopies int, took time.Duration) {
+	running, began := tn.parts.Admin, time.Now()
+	tn.stop()
+	return testutil.Must(running.AwaitLosses(context.Background())).LastCopies, time.Since(began)
+}
+
+// A turnoverModel replaces the members of a fleet that fills a quarter of its space. The first node admits and evicts the
+// others, and stays.
+type turnoverModel struct {
+	*fleet
+	random  *rand.Rand
+	counted map[point]int // the copies of each sample at the last check
+}
+
+func startTurnover(f *fleet, seed uint64, size int) *turnoverModel {
+	f.start(size, f.capacity/4)
+	return &turnoverModel{fleet: f, random: rand.New(rand.NewPCG(seed, 150)), counted: f.copies()}
+}
+
+// check fails the test if a sample has fallen below floor copies since the last check.
+func (m *turnoverModel) check(what string, floor int) {
+	m.t.Helper()
+	copies := m.copies()
+	for sample, before := range m.counted {
+		if copies[sample] < min(before, floor) {
+			m.t.Fatalf("%s took a sample from %d copies to %d", what, before, copies[sample])
+		}
+	}
+	m.counted = copies
+}
+
+// pass lets the shares move for a while.
+func (m *turnoverModel) pass(d time.Duration) {
+	m.t.Helper()
+	for range 4 {
+		m.advance(d / 4)
+		m.check("moving shares", 2)
+	}
+}
+
+// removeRandom takes a node other than the first out of the fleet.
+func (m *turnoverModel) removeRandom() *testNode {
+	i := 1 + m.random.IntN(len(m.nodes)-1)
+	n := m.nodes[i]
+	m.nodes = slices.Delete(m.nodes, i, i+1)
+	return n
+}
+
+// replaceGracefully stops a node, sometimes evicts it afterward, and adds an empty one.
+func (m *turnoverModel) replaceGracefully() {
+	m.t.Helper()
+	n := m.removeRandom()
+	id := n.ID()
+	if lastCopies, _ := n.leave(); lastCopies > 0 {
+		m.t.Fatalf("%s could not hand over %d samples", n.name, lastCopies)
+	}
+	m.check("a graceful stop", 1)
+
+	if m.random.IntN(2) == 0 {
+		testutil.NoError(m.t, m.nodes[0].Evict(context.Background(), id, "retired"))
+	}
+	m.join()
+}
+
+// replaceAfterCrash waits until the samples are replicated, and kills a node while a newcomer moves the shares.
+func (m *turnoverModel) replaceAfterCrash() {
+	m.t.Helper()
+	m.awaitReplicated(m.nodes...)
+	m.expectCopies("replicated", 2)
+	victim := m.removeRandom()
+	m.nodes = append(m.nodes, victim)
+	m.join()
+	m.pass(time.Duration(m.random.IntN(4000)) * time.Millisecond)
+
+	m.nodes = slices.DeleteFunc(m.nodes, func(n *testNode) bool { return n == victim })
+	id := victim.ID()
+	victim.kill()
+	m.check("a crash", 1)
+
+	// Until the members have noticed the crash, they take the victim for a witness.
+	m.waitFor(time.Minute, "the crash is noticed", func() bool {
+		return !slices.ContainsFunc(m.nodes, func(n *testNode) bool { return n.peer(id) != nil && !n.peer(id).State.Fallen() })
+	})
+	m.advance(2 * time.Second)
+	m.check("an unnoticed crash", 1)
+}
+
+// At any rate of graceful stops, evictions and joins, and with a crash whenever the nodes say that they are replicated, no
+// sample is lost, and moving shares takes none below two copies.
+func TestTurnoverModel(t *testing.T) {
+	testenv.Long(t)
+	const size, capacity, replacements = 7, 200, 8
+	for seed := range *modelSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				m := startTurnover(&fleet{testNetwork: nw, capacity: capacity}, seed, size)
+				every := []time.Duration{0, time.Second, 5 * time.Second, 20 * time.Second}[seed%4]
+				for range replacements {
+					m.pass(every)
+					if m.random.IntN(6) == 0 {
+						m.replaceAfterCrash()
+					} else {
+						m.replaceGracefully()
+					}
+				}
+				m.awaitReplicated(m.nodes...)
+				m.expectCopies("at the end", 2)
+				killAll(m.nodes)
+			})
+		})
+	}
+}
+
+// Graceful replacements also lose nothing if no node knows all members.
+func TestTurnoverBeyondTheView(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		m := startTurnover(&fleet{testNetwork: nw, capacity: 100, viewSize: gossip.MaxActive + 8}, 0, *fleetSize)
+		for _, every := range []time.Duration{10 * time.Second, 0, 0, time.Second, 0, 5 * time.Second, 0} {
+			m.pass(every)
+			m.replaceGracefully()
+		}
+		m.pass(20 * time.Second)
+
+		single := lists.Count(slices.Collect(maps.Values(m.counted)), func(copies int) bool { return copies < 2 })
+		t.Logf("%d of %d samples have no replica", single, len(m.counted))
+		killAll(m.nodes)
+	})
+}
+
+// Members that leave at the same moment do not rely on each other.
+func TestSimultaneousLeaves(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const size, leaving = 8, 4
+		f := startFleet(nw, size, 200, 50)
+		f.awaitReplicated(f.nodes...)
+
+		for _, n := range f.nodes[:leaving] {
+			n.cancel()
+		}
+		for _, n := range f.nodes[:leaving] {
+			if lastCopies, _ := n.leave(); lastCopies > 0 {
+				t.Errorf("%s could not hand over %d samples", n.name, lastCopies)
+			}
+		}
+		f.nodes = f.nodes[leaving:]
+		f.expectCopies("after the stops", 1)
+		killAll(f.nodes)
+	})
+}
+
+// A node that stops hands over the samples that it has just loaded, unless that is impossible or not its job. It takes no
+// longer if there is nothing to hand over, and reports what is left.
+func TestHandOver(t *testing.T) {
+	testenv.Medium(t)
+	const loads, briefly = 300, 1500 * time.Millisecond
+	for name, c := range map[string]struct {
+		prepare          func(origin, peer *testNode)
+		kept, lastCopies int // by the peer, and as reported
+	}{
+		"a peer with space": {prepare: func(_, _ *testNode) {}, kept: loads},
+		"a peer with little space": {
+			prepare: func(_, peer *testNode) {
+				peer.cfg.Data.Capacity = 1
+				peer.reload(peer.cfg)
+			},
+			kept: 1, lastCopies: loads - 1,
+		},
+		"a peer that has just crashed":   {prepare: func(_, peer *testNode) { peer.kill() }, lastCopies: loads},
+		"a peer that has left":           {prepare: func(_, peer *testNode) { peer.stop() }},
+		"a peer that does not replicate": {prepare: func(_, peer *testNode) { peer.setRate(0) }},
+		"a node that does not replicate": {prepare: func(origin, _ *testNode) { origin.setRate(0) }},
+		"an evicted node": {prepare: func(origin, peer *testNode) {
+			peer.evictAndWait(origin)
+			origin.nw.waitFor(time.Minute, "it knows", func() bool { return origin.gossipSnapshot().Evicted != "" })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				peer := nw.startFounder()
+				origin := nw.joinServer(1, peer)
+				nw.settle()
+				c.prepare(origin, peer)
+
+				origin.loadSeries(0, loads)
+				if lastCopies, took := origin.leave(); lastCopies != c.lastCopies || took > briefly {
+					t.Errorf("reported %d last copies after %s, want %d within %s", lastCopies, took, c.lastCopies, briefly)
+				}
+				if peer.Node != nil && peer.sampleCount() != c.kept {
+					t.Errorf("the peer holds %d samples, want %d", peer.sampleCount(), c.kept)
+				}
+			})
+		})
+	}
+}
+
+// A node that stops before it has heard from the others does not conclude that it is alone.
+func TestHandOverJustAfterAStart(t *testing.T) {
+	testenv.Medium(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const loads = 10
+		peer := nw.startFounder()
+		origin := nw.joinServer(1, peer)
+		nw.advance(time.Minute)
+		origin.setRate(0)
+		origin.loadSeries(0, loads)
+		origin.stop()
+
+		origin.cfg.Data.Rate = peer.cfg.Data.Rate
+		origin.start()
+		if lastCopies, _ := origin.leave(); lastCopies+peer.sampleCount() != loads {
+			t.Errorf("reported %d last copies, but the peer holds %d of %d samples", lastCopies, peer.sampleCount(), loads)
+		}
+	})
+}
+
+// A handover works through relays, even if the node that stops is the only relay of the member that takes its samples.
+func TestHandOverThroughRelays(t *testing.T) {
+	testenv.Medium(t)
+	const loads = 12_000 // enough for the edge to give up its relay meanwhile
+	for name, c := range map[string]struct {
+		edges int
+		roles func(n *natNetwork) (origin, peer *testNode)
+	}{
+		"from an edge to its relay": {1, func(n *natNetwork) (_, _ *testNode) { return n.edges[0], n.public[0] }},
+		"from a relay to its edge":  {1, func(n *natNetwork) (_, _ *testNode) { return n.public[0], n.edges[0] }},
+		"between edges": {2, func(n *natNetwork) (_, _ *testNode) {
+			n.public[0].setRate(0)
+			return n.edges[0], n.edges[1]
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runNATNetwork(t, natNetwork{}, 1, c.edges, func(n *natNetwork) {
+				origin, peer := c.roles(n)
+				origin.loadSeries(0, loads)
+				if lastCopies, _ := origin.leave(); lastCopies != 0 || peer.sampleCount() != loads {
+					t.Errorf("reported %d last copies, and the peer holds %d samples; want 0 and %d", lastCopies, peer.sampleCount(), loads)
+				}
+			})
+		})
+	}
+}
+
+// A handover stays within data.rate and ends with stop.timeout. The samples stay on disk.
+func TestHandOverEndsWithTheTimeout(t *testing.T) {
+	testenv.Medium(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const loads, timeout = 5000, 3 * time.Second
+		peer := nw.startFounder()
+		origin := nw.joinServer(1, peer, func(tn *testNode) {
+			tn.cfg.Stop.Timeout = timeout
+			tn.cfg.Data.Rate = 16 << 10
+		})
+		nw.settle()
+
+		origin.loadSeries(0, loads)
+		lastCopies, took := origin.leave()
+		handedOver := peer.sampleCount()
+		if took < timeout || took > timeout+time.Second || handedOver == 0 || lastCopies < loads-handedOver || lastCopies >= loads {
+			t.Errorf("after %s, the peer holds %d of %d samples, and %d last copies were reported", took, handedOver, loads, lastCopies)
+		}
+
+		origin.start()
+		if count := origin.sampleCount(); count != loads {
+			t.Errorf("the node has kept %d samples, want %d", count, loads)
+		}
+		origin.kill()
+	})
+}
+
+// A running node asks for witnesses before a load displaces replicas, although it was not full. Without any, the load fails.
+func TestLoadNeedsWitnesses(t *testing.T) {
+	testenv.Medium(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const capacity, loads = 100, 60
+		f := startFleet(nw, 3, capacity, 0)
+		origin, holder, n := f.nodes[0], f.nodes[1], f.nodes[2]
+		origin.loadSeries(0, loads)
+		nw.waitForSamples(time.Minute, f.nodes, loads)
+		dryRun := func(rows int) error {
+			_, err := n.parts.Replicator.Load(context.Background(), store.LoadOptions{DryRun: true}, seriesBatch(loads, rows))
+			return err
+		}
+
+		if err := dryRun(capacity); err != nil {
+			t.Errorf("with a running origin: %v", err)
+		}
+		origin.stop()
+		nw.settle()
+		if err := dryRun(capacity - loads + 5); err != nil {
+			t.Errorf("with another holder: %v", err)
+		}
+		holder.kill() // what it has just confirmed must not count, although the crash is not noticed yet
+		if err := dryRun(capacity - loads + 1); !errors.Is(err, store.ErrFull) {
+			t.Errorf("with the last copies: got %v, want ErrFull", err)
+		}
+	})
+}
+
+func seriesBatch(from, n int) func() (report.Batch, error) {
+	var batch report.Batch
+	for i := range n {
+		batch.Samples = append(batch.Samples, []float32{float32(from + i)})
+	}
+	return func() (report.Batch, error) { return batch, nil }
+}
