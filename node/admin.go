@@ -179,6 +179,9 @@ func (n adminBackend) DataSettings() (source string, bytesPerSecond uint64) {
 // SampleState returns the hash and the column names of the samples, and whether some may have no replica.
 func (n adminBackend) SampleState() (report.SampleState, error) { return n.replicator.State() }
 
+// RecheckData withdraws the verdict that the samples have other copies, until the node has checked again.
+func (n adminBackend) RecheckData() { n.replicator.Recheck() }
+
 // ExportData describes the stored samples to begin, and then passes all of them to send.
 func (n adminBackend) ExportData(
 	ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error,

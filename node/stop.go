@@ -12,6 +12,9 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 )
 
+// minHandOverTime lets a node find out whether its samples have other copies, however short stop.timeout is.
+const minHandOverTime = time.Second
+
 // drain waits up to stop.timeout for application calls to end, and meanwhile hands over the last copies of samples. It
 // records what it cuts or keeps in n.losses. It stops the forwards last, because the handler of a member's call may
 // use them. It returns an error if the timeout may cut off data on a connection that the program had already closed, since
@@ -34,7 +37,11 @@ func (n *Node) drain() error {
 	abandonedBefore := calls.Abandoned()
 	lost := inflight.Losses{Timeout: timeout}
 	var handover sync.WaitGroup
-	handover.Go(func() { lost.LastCopies = n.replicator.HandOver(ctx) })
+	handover.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), max(timeout, minHandOverTime))
+		defer cancel()
+		lost.LastCopies, lost.Unshared = n.replicator.HandOver(ctx)
+	})
 	if n.relays.IsOnlyRelay(ctx) { // this node too reaches such an edge only through its own port
 		handover.Wait()
 	}

@@ -135,7 +135,7 @@ func checkRefusesDisplacement(t *testing.T, s *site) {
 	if code != cli.ExitFailed {
 		t.Errorf("the load exited with status %d, want %d", code, cli.ExitFailed)
 	}
-	clitest.WantContains(t, messages, "would have to drop 501 of other nodes that may have no other copy")
+	clitest.WantContains(t, messages, "would have to drop 501 samples of other nodes")
 }
 
 // Over capacity, replicated holds once every sample has another copy. Members that leave hand over their last copies while
@@ -173,5 +173,11 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 		t.Errorf("g2g leave exited with status %d, want %d", code, cli.ExitUnreachable)
 	}
 	clitest.WantContains(t, messages, "has left, but could not hand over")
-	sites[3].leave() // it is alone
+
+	_, messages, code = sites[3].tryLine("leave")
+	sites[3].kill()
+	if code != cli.ExitDone {
+		t.Errorf("g2g leave of the last node exited with status %d, want 0", code)
+	}
+	clitest.WantContains(t, messages, "may hold the only copy of its 110 samples")
 }

@@ -95,6 +95,8 @@ type Node interface {
 	DataStat(ctx context.Context) (DataStat, error)
 	// SampleState returns the hash and the column names of the samples, and whether some may have no replica.
 	SampleState() (report.SampleState, error)
+	// RecheckData withdraws the verdict that the samples have other copies, until the node has checked again.
+	RecheckData()
 	// ExportData calls begin once, and then send for each batch of samples. A batch fits in a message.
 	ExportData(ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error) error
 	// DataSettings returns signature.source and data.rate.

@@ -361,6 +361,8 @@ func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
 
 func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
 
+func (*fakeNode) RecheckData() {}
+
 func (f *fakeNode) SampleState() (report.SampleState, error) { return report.SampleState{}, f.err }
 
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {

@@ -67,7 +67,7 @@ func readOnlyMethods(s *service) map[string]readOnlyMethod {
 		"Show":     unaryMethod(s.Show),
 		"Why":      unaryMethod(s.Why),
 		"Services": unaryMethod(s.Services),
-		"Watch":    streamingMethod(s.Watch),
+		"Watch":    streamingMethod(s.watchReadOnly),
 		"Events":   streamingMethod(s.Events),
 	}
 }

@@ -24,6 +24,10 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 		return err
 	}
 
+	if pb.GetRecheckData() {
+		s.node.RecheckData()
+	}
+
 	ctx := stream.Context()
 	for {
 		turn := s.node.Turn() // read first, so that the snapshot is at least this new
@@ -46,6 +50,12 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 			return err
 		}
 	}
+}
+
+// watchReadOnly is Watch for another member, which must not make this node do anything.
+func (s *service) watchReadOnly(pb *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
+	pb.RecheckData = false
+	return s.Watch(pb, stream)
 }
 
 // awaitChange waits for interval, and then until Node.Turn differs from turn. It returns false if

@@ -144,6 +144,9 @@ func (f *fleet) copies() map[point]int {
 // awaitReplicated waits until each of the nodes says that its samples and deletions have reached other members.
 func (f *fleet) awaitReplicated(nodes ...*testNode) time.Duration {
 	f.t.Helper()
+	for _, n := range nodes {
+		n.parts.Admin.RecheckData() // as g2g wait does
+	}
 	return f.waitFor(3*time.Minute, "the nodes report that they are replicated", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *testNode) bool { return !n.replication().DataReplicated })
 	})

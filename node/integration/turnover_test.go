@@ -149,6 +149,30 @@ func TestTurnoverBeyondTheView(t *testing.T) {
 	})
 }
 
+// However soon after a crash a node is asked, it says that it is replicated only once its samples have two copies again, and
+// they keep them.
+func TestReplicatedAfterACrash(t *testing.T) {
+	testenv.Long(t)
+	for seed := range *modelSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				f := startFleet(nw, 7, 200, 60)
+				f.awaitReplicated(f.nodes...)
+				for range 2 {
+					f.killLast()
+					nw.advance(time.Duration(seed%4) * 1500 * time.Millisecond)
+					f.awaitReplicated(f.nodes...)
+					for range 5 {
+						f.expectCopies("replicated", 2)
+						nw.advance(time.Second)
+					}
+				}
+				killAll(f.nodes)
+			})
+		})
+	}
+}
+
 // Members that leave at the same moment do not rely on each other.
 func TestSimultaneousLeaves(t *testing.T) {
 	testenv.Long(t)
@@ -181,6 +205,13 @@ func TestHandOver(t *testing.T) {
 		kept, lastCopies int // by the peer, and as reported
 	}{
 		"a peer with space": {prepare: func(_, _ *testNode) {}, kept: loads},
+		"a stop.timeout of 0": {
+			prepare: func(origin, _ *testNode) {
+				origin.cfg.Stop.Timeout = 0
+				origin.reload(origin.cfg)
+			},
+			kept: loads,
+		},
 		"a peer with little space": {
 			prepare: func(_, peer *testNode) {
 				peer.cfg.Data.Capacity = 1

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -26,13 +27,25 @@ const (
 	offerSamples = 1000
 )
 
-// A CensusStamp changes with whatever outdates a census: a new manifest, a member that stops, and the samples that it hands
-// over.
-type CensusStamp struct{ manifests, revoked, handedOver uint64 }
+// maxAbsent limits the absent members that a census names, so that they fit in a message.
+const maxAbsent = 4096
+
+// A CensusStamp changes with whatever outdates a census.
+type CensusStamp struct{ manifests, outdated uint64 }
 
 // CensusStamp returns the current stamp. It does not block.
 func (s *Samples) CensusStamp() CensusStamp {
-	return CensusStamp{manifests: s.manifestHash.Load(), revoked: s.Revocations(), handedOver: s.handedOver.Load()}
+	return CensusStamp{manifests: s.manifestHash.Load(), outdated: s.share.outdated.Load()}
+}
+
+// OutdateCensus changes the stamp, as a new manifest, a member that stops and the samples that it hands over do. It does
+// not block.
+func (s *Samples) OutdateCensus() { s.share.outdated.Add(1) }
+
+// A Roll lists the members for a census.
+type Roll struct {
+	Asked  []pki.ID
+	Absent []pki.ID // those that have stopped or cannot be reached
 }
 
 // A Census is the result of looking for other copies of a store's samples.
@@ -47,23 +60,24 @@ type Census struct {
 }
 
 // TakeCensus looks for another copy of each sample among the members, and offers them those that have none.
-func (s *Samples) TakeCensus(ctx context.Context, now time.Time, courier Courier, members []pki.ID) (Census, error) {
-	return s.runCensus(ctx, now, newCanvass(courier, members))
+func (s *Samples) TakeCensus(ctx context.Context, now time.Time, courier Courier, members Roll) (Census, error) {
+	return s.newCensus(now, courier, members).take(ctx)
 }
 
-// HandOver is like [Samples.TakeCensus] for a node that stops. It also relies on members that are short of space, and
-// ends early if one holds the same samples.
-func (s *Samples) HandOver(ctx context.Context, now time.Time, courier Courier, members []pki.ID) (Census, error) {
-	c := newCanvass(courier, members)
+// HandOver is like [Samples.TakeCensus] for a node that stops. It also relies on members that are short of space, ends
+// early if one holds the same samples, and delivers the node's latest deletion.
+func (s *Samples) HandOver(ctx context.Context, now time.Time, courier Courier, members Roll) (Census, error) {
+	c := s.newCensus(now, courier, members)
 	c.leaving = true
-	return s.runCensus(ctx, now, c)
+	return c.take(ctx)
 }
 
 // A census holds the state of TakeCensus or HandOver.
 type census struct {
 	*canvass
-	s   *Samples
-	now time.Time
+	s      *Samples
+	now    time.Time
+	absent []uint64
 
 	stat       Stat
 	sampleHash uint64
@@ -75,14 +89,18 @@ type census struct {
 	err      error // of this store
 }
 
-func (s *Samples) runCensus(ctx context.Context, now time.Time, members *canvass) (result Census, err error) {
-	c := &census{canvass: members, s: s, now: now, refusing: map[pki.ID]bool{}}
+func (s *Samples) newCensus(now time.Time, courier Courier, members Roll) *census {
+	absent := lists.Map(members.Absent[:min(len(members.Absent), maxAbsent)], pki.ID.Prefix)
+	return &census{canvass: newCanvass(courier, members.Asked), s: s, now: now, absent: absent, refusing: map[pki.ID]bool{}}
+}
+
+func (c *census) take(ctx context.Context) (result Census, err error) {
 	err = c.inspect(func(t *sampleTx) error {
 		c.stat = t.stat
 		c.sampleHash = t.index.SampleHash
 		c.scarce = t.dropsSecondCopies()
-		s.manifestHash.Store(t.index.ManifestHash) // no Pass may have published it yet
-		result.Stamp = s.CensusStamp()
+		c.s.manifestHash.Store(t.index.ManifestHash) // no Pass may have published it yet
+		result.Stamp = c.s.CensusStamp()
 		return nil
 	})
 	if err != nil {
@@ -117,8 +135,11 @@ func (c *census) run(ctx context.Context) (single int, err error) {
 	if c.scarce && !c.leaving { // the members are about to find the same, even those that are not full yet
 		return c.stat.Count, nil
 	}
-	if c.greet(ctx) {
-		return 0, nil
+	settled := c.greet(ctx)
+	if c.leaving {
+		if err := c.deliverManifest(ctx); err != nil || settled {
+			return 0, err
+		}
 	}
 	c.exclude(func(member pki.ID) bool { return !c.isReliable(member) })
 	if len(c.members) == 0 {
@@ -154,7 +175,7 @@ func (c *census) isReliable(member pki.ID) bool {
 	return !c.failed(member) && (c.leaving || !c.receipt(member).Scarce)
 }
 
-// greet sends an empty offer to every member. It reports whether this node is leaving and one of them holds the same
+// greet sends an offer without questions to every member. It reports whether this node is leaving and one of them holds the same
 // samples. That settles everything, so it does not wait for the others then.
 func (c *census) greet(ctx context.Context) (settled bool) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -168,13 +189,33 @@ func (c *census) greet(ctx context.Context) (settled bool) {
 		everyone[member] = nil
 	}
 	c.visitAll(everyone, func(member pki.ID, _ []uint64) []uint64 {
-		c.send(ctx, member, transfers.Offer{})
+		c.send(ctx, member, transfers.Offer{Absent: c.absent})
 		if holdsTheSame(member) {
 			cancel()
 		}
 		return nil
 	})
 	return slices.ContainsFunc(c.members, holdsTheSame)
+}
+
+// deliverManifest gives this node's manifest to one member, unless one is known to have it. It may hold a deletion, which
+// no sample would carry along.
+func (c *census) deliverManifest(ctx context.Context) error {
+	var items [][]byte
+	err := c.inspect(func(t *sampleTx) error {
+		agrees := func(member pki.ID) bool { return c.receipt(member).ManifestHash == t.index.ManifestHash }
+		isOrigin := t.bucket(bucketManifests).Get(t.index.Owner[:]) != nil
+		if isOrigin && !slices.ContainsFunc(c.members, agrees) {
+			items = t.describe(map[pki.ID]bool{t.index.Owner: true}, map[pki.ID]bool{})
+		}
+		return nil
+	})
+	for _, member := range c.members {
+		if len(c.deliver(ctx, member, items)) == 0 {
+			break
+		}
+	}
+	return err
 }
 
 // compareRanges returns the samples in the ranges that their best member does not hold exactly like this store.

@@ -41,10 +41,11 @@ func (c directCourier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (
 	return r, err
 }
 
-// viewOf returns the running members that a store knows.
-func (nw *shareNetwork) viewOf(n *sharer) (members []pki.ID) {
+// viewOf returns the members that a store knows.
+func (nw *shareNetwork) viewOf(n *sharer) (members Roll) {
+	members.Absent = nw.absent
 	for _, m := range nw.membersFor(n).Running {
-		members = append(members, m.ID)
+		members.Asked = append(members.Asked, m.ID)
 	}
 	return members
 }
@@ -261,6 +262,37 @@ func TestHandOverRevivesNothing(t *testing.T) {
 	expectSampleCount(t, 0, cleared.Samples, other.Samples)
 }
 
+// An origin that leaves just after a deletion delivers it.
+func TestHandOverOfADeletion(t *testing.T) {
+	nw := newShareNetwork(t, 17, 100)
+	origin, other := nw.join(20), nw.join(0)
+	nw.settle()
+	testutil.Must(origin.Clear(sampleTime, ownSamples))
+	nw.leave(origin)
+	expectSampleCount(t, 0, other.Samples)
+}
+
+// A store that has not noticed a crash stops relying on the victim as soon as a member that has noticed it takes a census.
+func TestCensusNamesAbsentMembers(t *testing.T) {
+	nw := newShareNetwork(t, 18, 100)
+	for range 5 {
+		nw.join(30)
+	}
+	nw.settle()
+	victim, n, unaware := nw.running[0], nw.running[1], nw.running[2]
+	nw.running = nw.running[1:]
+	nw.absent = []pki.ID{victim.id}
+	stamp := unaware.CensusStamp()
+
+	testutil.Must(n.TakeCensus(t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n)))
+	if _, relies := unaware.share.inventories.byOrigin[victim.id]; relies {
+		t.Error("the store still has the victim's inventory")
+	}
+	if unaware.CensusStamp() != stamp {
+		t.Error("one census has outdated another, so two nodes that each miss a member would never stop")
+	}
+}
+
 // An origin that has overridden a purge does not take the purge on a member as a reason to give up its samples.
 func TestHandOverOfDisputedSamples(t *testing.T) {
 	nw := newShareNetwork(t, 11, 100)
@@ -338,7 +370,7 @@ func TestOffersAreChecked(t *testing.T) {
 		t.Error("an offer has changed the samples")
 	}
 
-	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentCourier{}, []pki.ID{origin.id}))
+	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentCourier{}, Roll{Asked: []pki.ID{origin.id}}))
 	if census.Single != 20 || census.Failed != 1 {
 		t.Errorf("got %+v, want 20 single copies and a member that has failed", census)
 	}

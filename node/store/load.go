@@ -76,9 +76,9 @@ func (e fullError) Unwrap() error { return ErrFull }
 type lastCopiesError struct{ samples, limit int }
 
 func (e lastCopiesError) Error() string {
-	return fmt.Sprintf("nothing was loaded, because the node holds at most %d samples, and would have to drop %d of other nodes "+
-		"that may have no other copy; raise data.capacity, load fewer samples, try again while this node and their origins are running, "+
-		"or delete them with g2g data purge or g2g data clear --received", e.limit, e.samples)
+	return fmt.Sprintf("nothing was loaded: the node holds at most %d samples, and would have to drop %d samples of other nodes that no running member has "+
+		"promised to keep; raise data.capacity, load fewer samples, or try again while this node and their origins are running; "+
+		"to give them up, use g2g data purge or g2g data clear --received", e.limit, e.samples)
 }
 
 func (e lastCopiesError) Unwrap() error { return ErrFull }
@@ -222,7 +222,7 @@ func (l *Load) finish() (Stat, error) {
 	defer l.s.mu.Unlock()
 	l.s.loading = false
 	if err := l.checkSpares(displaced); err != nil {
-		return Stat{}, errors.Join(fmt.Errorf("load data: %w", err), l.s.settle(l.now))
+		return Stat{}, errors.Join(err, l.s.settle(l.now))
 	}
 
 	var stat Stat
@@ -245,7 +245,7 @@ func (l *Load) finishDryRun(predicted Stat, displaced int) (Stat, error) {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	if err := l.checkSpares(displaced); err != nil {
-		return Stat{}, fmt.Errorf("load data: %w", err)
+		return Stat{}, err
 	}
 	l.Displaced = displaced
 	return predicted, nil

@@ -24,10 +24,9 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 	if s.suspect.Load() {
 		return transfers.Receipt{}, 0, errSuspect
 	}
-	// A handover begins with an empty offer. The sender is about to rely on this node, which must not rely on it in turn.
-	if o.Leaving && o.Size() == 0 {
+	if o.IsGreeting() {
 		s.mu.Lock()
-		s.share.dismiss(from)
+		s.acceptGreeting(from, o)
 		s.mu.Unlock()
 	}
 
@@ -52,6 +51,19 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 		return nil
 	})
 	return r, excess, err
+}
+
+// acceptGreeting prepares the store for a member that is about to rely on its copies. The store must not drop them on the
+// word of members that have stopped, which the sender may have noticed first. The caller holds s.mu.
+func (s *Samples) acceptGreeting(from pki.ID, o transfers.Offer) {
+	if o.Leaving {
+		s.share.dismiss(from)
+	}
+	for id := range s.share.running {
+		if slices.Contains(o.Absent, id.Prefix()) {
+			s.share.doubt(id)
+		}
+	}
 }
 
 // vouch forgets the confirmations in the ranges that an offer asks about, so that the store asks for them again before it
@@ -90,7 +102,7 @@ func (s *Samples) Keep(now time.Time, o transfers.Offer) (accepted bool, took Ac
 	witnesses := safeWitnesses
 	if o.Leaving {
 		witnesses = minWitnesses
-		defer s.handedOver.Add(1)
+		defer s.OutdateCensus()
 	}
 	const what = "store offered data"
 	took, err = s.store(what, now, func(t *sampleTx, took *Accepted) error {

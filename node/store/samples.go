@@ -124,7 +124,6 @@ type Samples struct {
 	configured atomic.Int64 // see SetCapacity
 
 	manifestHash atomic.Uint64 // as of the last Pass or commit
-	handedOver   atomic.Uint64 // counts the offers of leaving members that were stored
 
 	received atomic.Int64          // as of the last Pass
 	hash     atomic.Uint64         // as of the last Pass or commit

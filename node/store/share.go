@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+	"sync/atomic"
 
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
@@ -111,6 +112,7 @@ type share struct {
 	unsaved bool // the file has other members than sharing
 
 	partialView bool
+	outdated    atomic.Uint64 // see [Samples.OutdateCensus]
 
 	preference *preference                 // nil until it is needed
 	frontiers  [safeWitnesses + 1]frontier // of the received samples with at least that many witnesses

@@ -85,10 +85,16 @@ func (sh *share) runs(member pki.ID) bool {
 	return runs
 }
 
-// dismiss stops relying on a member. It revokes the confirmations of all others too, because they may have dropped
-// their samples since, relying on that member.
+// dismiss stops relying on a member that has stopped.
 func (sh *share) dismiss(member pki.ID) {
 	delete(sh.running, member)
+	sh.doubt(member)
+	sh.outdated.Add(1)
+}
+
+// doubt forgets what a member has said, so that it counts as a witness only once it has answered again. It revokes the
+// confirmations of all others too, because they may have dropped their samples since, relying on that member.
+func (sh *share) doubt(member pki.ID) {
 	sh.inventories.remove(member)
 	sh.confirmations.revoke()
 }

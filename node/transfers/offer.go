@@ -15,11 +15,15 @@ type Offer struct {
 	Samples []uint64 // key prefixes
 	Items   [][]byte // samples to keep, and the manifests and column names of their origins
 	Leaving bool     // the sender is stopping
+	Absent  []uint64 // the ID prefixes of the members that may have stopped
 }
+
+// IsGreeting reports whether the offer has neither questions nor items, like the first one of a census.
+func (o Offer) IsGreeting() bool { return len(o.Ranges)+len(o.Samples)+len(o.Items) == 0 }
 
 // Size returns about how many bytes the offer takes in a message.
 func (o Offer) Size() int {
-	size := 8 * (len(o.Ranges) + len(o.Samples))
+	size := 8 * (len(o.Ranges) + len(o.Samples) + len(o.Absent))
 	for _, item := range o.Items {
 		size += len(item) + itemFrame
 	}

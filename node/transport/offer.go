@@ -29,7 +29,7 @@ func (s *GossipService) Offer(ctx context.Context, pb *gossippb.OfferRequest) (*
 		return nil, status.Error(codes.PermissionDenied, "members only")
 	}
 
-	o := transfers.Offer{Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Leaving: pb.GetLeaving()}
+	o := transfers.Offer{Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Leaving: pb.GetLeaving(), Absent: pb.GetAbsent()}
 	r, err := s.Keeper.Keep(ctx, member.ID, o)
 	switch {
 	case errors.Is(err, transfers.ErrNotReplicating):
@@ -49,7 +49,7 @@ func SendOffer(ctx context.Context, conn grpc.ClientConnInterface, o transfers.O
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	request := &gossippb.OfferRequest{Buckets: o.Ranges, Samples: o.Samples, Items: o.Items, Leaving: o.Leaving}
+	request := &gossippb.OfferRequest{Buckets: o.Ranges, Samples: o.Samples, Items: o.Items, Leaving: o.Leaving, Absent: o.Absent}
 	pb, err := gossippb.NewGossipClient(conn).Offer(ctx, request, ownCodec, grpc.MaxCallRecvMsgSize(MaxMessage))
 	switch code := status.Code(err); {
 	case code == codes.FailedPrecondition:

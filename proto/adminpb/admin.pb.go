@@ -63,8 +63,11 @@ func (*ShowRequest) Descriptor() ([]byte, []int) {
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How much history to include in the first snapshot, if available; 0 for none.
-	HistoryMs     int64 `protobuf:"varint,1,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
-	IntervalMs    int64 `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // Minimum time between snapshots; 0 for the shortest supported interval.
+	HistoryMs  int64 `protobuf:"varint,1,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	IntervalMs int64 `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // Minimum time between snapshots; 0 for the shortest supported interval.
+	// Set if Self.data_replicated must come from a check that begins after this call. It is ignored for
+	// another member.
+	RecheckData   bool `protobuf:"varint,3,opt,name=recheck_data,json=recheckData,proto3" json:"recheck_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +114,13 @@ func (x *WatchRequest) GetIntervalMs() int64 {
 		return x.IntervalMs
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetRecheckData() bool {
+	if x != nil {
+		return x.RecheckData
+	}
+	return false
 }
 
 // Snapshot is the state of a node and its peers at one point in time.
@@ -8461,6 +8471,7 @@ type StopReport struct {
 	Absent        uint32                 `protobuf:"varint,5,opt,name=absent,proto3" json:"absent,omitempty"`                           // Calls and tunnels that were waiting for their callers, and ended before the timeout.
 	Paused        uint32                 `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`                           // Connections that are not lost, because a restart has kept them.
 	LastCopies    uint32                 `protobuf:"varint,7,opt,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // Samples that the node could not hand over, and that may have no other copy.
+	Unshared      uint32                 `protobuf:"varint,8,opt,name=unshared,proto3" json:"unshared,omitempty"`                       // Samples that it did not try to hand over, because no other running member replicates.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8540,6 +8551,13 @@ func (x *StopReport) GetPaused() uint32 {
 func (x *StopReport) GetLastCopies() uint32 {
 	if x != nil {
 		return x.LastCopies
+	}
+	return 0
+}
+
+func (x *StopReport) GetUnshared() uint32 {
+	if x != nil {
+		return x.Unshared
 	}
 	return 0
 }
@@ -10171,12 +10189,13 @@ var File_adminpb_admin_proto protoreflect.FileDescriptor
 const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13adminpb/admin.proto\x12\fg2g.admin.v1\"\r\n" +
-	"\vShowRequest\"N\n" +
+	"\vShowRequest\"q\n" +
 	"\fWatchRequest\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\x01 \x01(\x03R\thistoryMs\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x03R\n" +
-	"intervalMs\"\xa6\x01\n" +
+	"intervalMs\x12!\n" +
+	"\frecheck_data\x18\x03 \x01(\bR\vrecheckData\"\xa6\x01\n" +
 	"\bSnapshot\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12&\n" +
 	"\x04self\x18\x02 \x01(\v2\x12.g2g.admin.v1.SelfR\x04self\x12(\n" +
@@ -10926,7 +10945,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x12\n" +
-	"\x10WatchStopRequest\"\xce\x01\n" +
+	"\x10WatchStopRequest\"\xea\x01\n" +
 	"\n" +
 	"StopReport\x12\x1d\n" +
 	"\n" +
@@ -10937,7 +10956,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06absent\x18\x05 \x01(\rR\x06absent\x12\x16\n" +
 	"\x06paused\x18\x06 \x01(\rR\x06paused\x12\x1f\n" +
 	"\vlast_copies\x18\a \x01(\rR\n" +
-	"lastCopies\"\x10\n" +
+	"lastCopies\x12\x1a\n" +
+	"\bunshared\x18\b \x01(\rR\bunshared\"\x10\n" +
 	"\x0eRestartRequest\"\x8a\x01\n" +
 	"\x0fRestartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +

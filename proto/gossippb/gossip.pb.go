@@ -3695,7 +3695,9 @@ type OfferRequest struct {
 	// Manifests, column names and samples, as in a `TransferResponse`.
 	Items [][]byte `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`
 	// Set if the caller is stopping.
-	Leaving       bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// The first 8 bytes of the IDs of the members that the caller cannot reach, or knows to have stopped.
+	Absent        []uint64 `protobuf:"fixed64,5,rep,packed,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3756,6 +3758,13 @@ func (x *OfferRequest) GetLeaving() bool {
 		return x.Leaving
 	}
 	return false
+}
+
+func (x *OfferRequest) GetAbsent() []uint64 {
+	if x != nil {
+		return x.Absent
+	}
+	return nil
 }
 
 type OfferResponse struct {
@@ -5369,12 +5378,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\baccepted\x18\x03 \x01(\bR\baccepted\"<\n" +
 	"\x10TransferResponse\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\fR\x05items\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"r\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x8a\x01\n" +
 	"\fOfferRequest\x12\x18\n" +
 	"\abuckets\x18\x01 \x03(\x06R\abuckets\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x06R\asamples\x12\x14\n" +
 	"\x05items\x18\x03 \x03(\fR\x05items\x12\x18\n" +
-	"\aleaving\x18\x04 \x01(\bR\aleaving\"\x96\x01\n" +
+	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x16\n" +
+	"\x06absent\x18\x05 \x03(\x06R\x06absent\"\x96\x01\n" +
 	"\rOfferResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x03(\bR\x04held\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x16\n" +

@@ -147,9 +147,13 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 // Watch calls visit with the current snapshot and each new one, until visit fails, ctx is done or the node stops. It
 // never returns nil.
 func (c *Client) Watch(ctx context.Context, visit func(Picture) error) error {
+	return c.watch(ctx, &adminpb.WatchRequest{}, visit)
+}
+
+func (c *Client) watch(ctx context.Context, request *adminpb.WatchRequest, visit func(Picture) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
-	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return visit(c.On.pictureOf(s)) })
+	err := each(ctx, c.RPC.Watch, request, func(s *adminpb.Snapshot) error { return visit(c.On.pictureOf(s)) })
 	return c.ended(err)
 }
 

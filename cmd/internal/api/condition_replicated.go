@@ -50,7 +50,7 @@ func whyNotReplicated(s StatusView, c syncCoverage) (cause, hint string) {
 			"run g2g doctor to check the stored samples; an application must publish a hash with its data signature"
 	case len(c.different) > 0:
 		return "", "a large load needs a longer --timeout; run g2g data stat on the nodes that differ to see their progress, " +
-			"and g2g doctor to find data of another dimension"
+			"and g2g doctor to find data of another dimension; over capacity, every server must run at least release 0.9"
 	case s.Data.Hash == "":
 		return "this node has no data", "load samples with g2g data load, and wait on the node that loaded them"
 	case c.members() == 0:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // Waiter evaluates conditions against a node's snapshots, and remembers the latest outcomes.
@@ -88,7 +89,10 @@ func (w *Waiter) watch(ctx context.Context, dir string, progress *cli.Progress) 
 		return err
 	}
 	defer node.Close()
-	return node.Watch(ctx, func(snapshot Picture) error {
+
+	isReplicated := func(c Condition) bool { return c.text == subjectReplicated }
+	request := &adminpb.WatchRequest{RecheckData: slices.ContainsFunc(w.Conditions, isReplicated)}
+	return node.watch(ctx, request, func(snapshot Picture) error {
 		if w.evaluate(snapshot) {
 			return ErrMet
 		}

@@ -44,7 +44,7 @@ type columnView struct {
 func dimensionWarning(before dataView, dimension int) string {
 	var effects []string
 	if own := before.Count - before.Received; own > 0 {
-		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node, including any replicas", cli.Count(own, "sample")))
+		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node (also on its peers)", cli.Count(own, "sample")))
 	}
 	if before.Received > 0 {
 		effects = append(effects, fmt.Sprintf("drops the %s received from peers", cli.Count(before.Received, "sample")))

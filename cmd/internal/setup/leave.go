@@ -46,6 +46,9 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) (lastCopies int, e
 	}
 	warnOfTimeout(a, report)
 	warnOfLostPaths(a, report)
+	if n := int(report.GetUnshared()); n > 0 {
+		a.Note("no other running member replicates, so the data directory may hold the only copy of its %s", cli.Count(n, "sample"))
+	}
 	if canRestart && report.GetCalls() > 0 {
 		a.Hint("to restart a node without cutting its TCP connections, use g2g restart instead")
 	}
@@ -124,8 +127,8 @@ and stops the node. Peers show the node as left rather than dead. If the node ha
 connections, the command warns with their number, and still exits with status 0.
 
 In the same time, the node hands over the samples that may have no other copy, unless no other
-member replicates them. If any remain, the node still stops and keeps them on disk, but the command
-exits with status 3. It also does if the node is killed before it has finished stopping.
+running member replicates. If that fails, the node still stops and keeps them on disk, but the
+command exits with status 3. It also does if the node is killed before it has finished stopping.
 
 An SSH session through this node ends too, so you need another way in to start the node again.
 To apply settings or a new binary without ending it, use "g2g restart" instead.
@@ -162,8 +165,8 @@ new token. To revoke the credentials, for example when you decommission the mach
 			return &cli.Failure{
 				Why: fmt.Errorf("the node in %s has left, but could not hand over %s that may have no copy on a running member",
 					dir, cli.Count(lastCopies, "sample")),
-				Hint: `keep its data directory, which still holds them; to retire the node, start it again, run "g2g wait --for replicated", ` +
-					"and raise data.capacity on the other members if that fails",
+				Hint: `keep its data directory, which still holds them; start the node again, and run "g2g wait --for replicated" ` +
+					"to finish or to see the cause; a handover needs members that answer and have space, and enough data.rate and stop.timeout",
 				Code: cli.ExitUnreachable,
 			}
 		}

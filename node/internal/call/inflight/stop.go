@@ -101,4 +101,5 @@ type Losses struct {
 	Relayed     int           // connections between other members, which may have carried calls
 	Paused      int           // connections that are not lost, because a restart has kept them
 	LastCopies  int           // samples that may have no copy on a running member
+	Unshared    int           // samples that stay, because no other running member replicates
 }

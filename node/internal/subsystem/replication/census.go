@@ -10,7 +10,6 @@ import (
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -60,6 +59,10 @@ func (r *Replicator) isReplicated() bool {
 	stamp, samples := r.replicatedAt.Load(), r.Dir.Samples()
 	return stamp != nil && *stamp == samples.CensusStamp() && samples.Hash() != 0
 }
+
+// Recheck withdraws the result of the last census until a new one has ended. A member may have crashed or dropped its
+// replicas unnoticed since.
+func (r *Replicator) Recheck() { r.Dir.Samples().OutdateCensus() }
 
 // reviewCensus records the result of a census that has ended, and starts one if that is due.
 func (f *fetcher) reviewCensus(ctx context.Context, now time.Time) {
@@ -127,7 +130,7 @@ func hashOfHolders(holders []gossip.SampleHolder) (hash uint64) {
 
 // startCensus takes a census in the background, because placing samples can take minutes.
 func (f *fetcher) startCensus(ctx context.Context, now time.Time) {
-	members := offerRecipients(f.holders)
+	members := rollOf(f.holders)
 	result := censusResult{complete: !slices.ContainsFunc(f.holders, cannotBeAsked)}
 	done := make(chan censusResult, 1)
 	f.running = done
@@ -143,11 +146,13 @@ func (f *fetcher) startCensus(ctx context.Context, now time.Time) {
 	})
 }
 
-// offerRecipients returns the members that may answer an offer.
-func offerRecipients(holders []gossip.SampleHolder) (members []pki.ID) {
+// rollOf sorts out the members that may answer an offer, and those that may have stopped.
+func rollOf(holders []gossip.SampleHolder) (members store.Roll) {
 	for _, h := range holders {
-		if h.Reachable && h.Offers {
-			members = append(members, h.ID)
+		if !h.Reachable {
+			members.Absent = append(members.Absent, h.ID)
+		} else if h.Offers {
+			members.Asked = append(members.Asked, h.ID)
 		}
 	}
 	return members

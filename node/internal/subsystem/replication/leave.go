@@ -16,51 +16,56 @@ import (
 // because another one is leaving at the same moment.
 const maxFruitless = 3
 
-// HandOver gives the samples that may have no other copy to running members, until ctx ends. It returns how many remain.
-// It returns 0 at once if the node does not replicate or is evicted, and as soon as no other member replicates. The node
-// must be stopping.
-func (r *Replicator) HandOver(ctx context.Context) (remaining int) {
+// HandOver gives the samples that may have no other copy to running members, until ctx ends. It returns how many remain, or
+// how many the node keeps because no other running member replicates. It returns at once if the node does not replicate or
+// is evicted. The node must be stopping.
+func (r *Replicator) HandOver(ctx context.Context) (lastCopies, unshared int) {
 	if !r.replicatesSamples() {
-		return 0
+		return 0, 0
 	}
 	stat, err := r.Dir.Samples().Stat()
-	if err != nil || stat.Count == 0 { // the heartbeat has reported any damage
-		return 0
+	neverHadData := stat.Count == 0 && stat.Hash == 0
+	if err != nil || neverHadData { // the heartbeat has reported any damage
+		return 0, 0
 	}
 
-	remaining = r.handOver(ctx, stat.Count, stat.Hash)
-	if remaining > 0 {
-		r.Log.Warn("stopping with samples that may have no copy on a running member; they stay in the data directory", "samples", remaining,
+	lastCopies, isAlone := r.handOver(ctx, stat.Count, stat.Hash)
+	if isAlone {
+		return 0, stat.Count
+	}
+	if lastCopies > 0 {
+		r.Log.Warn("stopping with samples that may have no copy on a running member; they stay in the data directory", "samples", lastCopies,
 			"hint", "keep the data directory, or start the node again and run g2g wait --for replicated")
 	}
-	return remaining
+	return lastCopies, 0
 }
 
 // handOver is HandOver for a store with a count and a hash.
-func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (remaining int) {
+func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (lastCopies int, isAlone bool) {
 	// Within capacity, the active peers hold everything, and the node is connected to them already.
 	onlyActive := !r.overCapacity.Load()
 	courier := r.newCourier(true)
+	presumedToHoldAll := func(h gossip.SampleHolder) bool { return h.Reachable && !h.Offers && hash != 0 && h.DataHash == hash }
 	fruitless := 0
 	for {
-		holders, mayKnowAll := r.runningHolders(ctx)
-		if slices.ContainsFunc(holders, func(h gossip.SampleHolder) bool { return r.isPresumedToHold(h, hash) }) {
-			return 0
+		known, isServer := r.knownHolders(ctx)
+		if !isServer || slices.ContainsFunc(known.holders, presumedToHoldAll) {
+			return 0, false
 		}
 
-		asked := lists.Filter(holders, func(h gossip.SampleHolder) bool { return h.Active || !onlyActive })
-		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), courier, offerRecipients(asked))
+		included := lists.Filter(known.holders, func(h gossip.SampleHolder) bool { return h.Active || !h.Reachable || !onlyActive })
+		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), courier, rollOf(included))
 		if err != nil {
 			r.Log.Error("failed to hand over samples", "error", err)
-			return count
+			return count, false
 		}
 		// If the time ends during a census, that says less than the previous one.
 		count = min(count, census.Single)
 
-		askedAll := mayKnowAll && len(asked) == len(holders) && !slices.ContainsFunc(holders, isLeftOut)
-		isAlone := askedAll && census.Answered+census.Failed == 0
+		askedAll := !known.expectsMore && len(included) == len(known.holders) && !slices.ContainsFunc(known.holders, isLeftOut)
+		isAlone = askedAll && census.Answered+census.Failed == 0
 		if count == 0 || isAlone {
-			return 0
+			return 0, isAlone
 		}
 
 		fruitless++
@@ -68,37 +73,38 @@ func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (rema
 			fruitless = 0
 		}
 		if fruitless == maxFruitless {
-			return count
+			return count, false
 		}
 		if !chans.Sleep(ctx, busyPause) {
-			return count
+			return count, false
 		}
 		onlyActive = false
 	}
 }
 
-// isLeftOut reports whether a member may replicate, but cannot be asked to take samples.
-func isLeftOut(h gossip.SampleHolder) bool { return mayReplicate(h) && (!h.Reachable || !h.Offers) }
+// isLeftOut reports whether a member may be running and replicating, but cannot be asked to take samples.
+func isLeftOut(h gossip.SampleHolder) bool {
+	canBeAsked := h.Reachable && h.Offers
+	return !canBeAsked && !h.State.Fallen() && mayReplicate(h)
+}
 
-// runningHolders returns the members that are not known to have stopped, or none if this node is evicted. It also reports
-// whether those may be all, which is false if the node has only just started and expects more. It works after ctx has ended.
-func (r *Replicator) runningHolders(ctx context.Context) (holders []gossip.SampleHolder, mayKnowAll bool) {
-	mayKnowAll = true
-	isServer := func(record admissions.Record) bool { return record.Chain.Mode() == pki.Server }
+// A lastView is what a stopping node knows about the other servers.
+type lastView struct {
+	holders     []gossip.SampleHolder
+	expectsMore bool // the node has only just started, and has not heard from all of them
+}
+
+// knownHolders returns the view, and whether this node is a server-mode member. It works after ctx has ended.
+func (r *Replicator) knownHolders(ctx context.Context) (known lastView, isServer bool) {
+	admitsServer := func(record admissions.Record) bool { return record.Chain.Mode() == pki.Server }
 
 	// This fails only after a fatal error, when the node can call no member either.
 	_ = r.Loop.DoWhenFree(context.WithoutCancel(ctx), func(now time.Time, m *gossip.Machine) {
-		if m == nil || m.Evicted(now) != "" || r.Self.Contact().Mode != pki.Server {
-			return
+		isServer = m != nil && m.Evicted(now) == "" && r.Self.Contact().Mode == pki.Server
+		if isServer {
+			known.holders = m.SampleHolders()
+			known.expectsMore = !r.Life.Settled.Reached() && slices.ContainsFunc(m.Expected(now), admitsServer)
 		}
-		holders = m.SampleHolders()
-		mayKnowAll = r.Life.Settled.Reached() || !slices.ContainsFunc(m.Expected(now), isServer)
 	})
-	return lists.Filter(holders, func(h gossip.SampleHolder) bool { return !h.State.Fallen() }), mayKnowAll
-}
-
-// isPresumedToHold reports whether a member has gossiped a hash, and the node must take its word because it cannot ask.
-func (r *Replicator) isPresumedToHold(h gossip.SampleHolder, hash uint64) bool {
-	canAsk := h.Offers && r.Settings().Stop.Timeout > 0
-	return !canAsk && h.Reachable && hash != 0 && h.DataHash == hash
+	return known, isServer
 }
