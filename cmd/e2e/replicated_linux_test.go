@@ -159,7 +159,7 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 	sites[1].leave()
 	rows := map[string]bool{}
 	for _, s := range sites[2:] {
-		for row := range strings.Lines(s.run("data", "export")) {
+		for row := range strings.FieldsSeq(s.run("data", "export")) {
 			rows[row] = true
 		}
 	}

@@ -58,8 +58,9 @@ func (nw *shareNetwork) takeCensus(n *sharer) Census {
 // offers, until the next announcement.
 func (nw *shareNetwork) leave(n *sharer) (lastCopies int) {
 	nw.running = slices.DeleteFunc(nw.running, func(other *sharer) bool { return other == n })
+	lastCopies = testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n))).Single
 	nw.absent = append(nw.absent, n.id)
-	return testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n))).Single
+	return lastCopies
 }
 
 // A turnover checks the copies of every sample after each step in a network that fills a quarter of its space.
@@ -341,9 +342,10 @@ func TestCensusCoversDeletions(t *testing.T) {
 	if after.Behind != 4 || after.Stamp == before.Stamp {
 		t.Errorf("got %+v after a deletion, want a new stamp and 4 members that are behind", after)
 	}
-	nw.leave(nw.running[1])
-	if n.CensusStamp() == after.Stamp {
-		t.Error("the stamp is the same after a member has left")
+	leaver := nw.running[1]
+	nw.leave(leaver)
+	if n.CensusStamp() == after.Stamp || n.share.runs(leaver.id) {
+		t.Error("the store has the same stamp after a member has left, or still relies on it")
 	}
 }
 

@@ -76,8 +76,9 @@ func (e fullError) Unwrap() error { return ErrFull }
 type lastCopiesError struct{ samples, limit int }
 
 func (e lastCopiesError) Error() string {
-	return fmt.Sprintf("nothing was loaded: the node holds at most %d samples, and would have to drop %d samples of other nodes that no running member has "+
-		"promised to keep; raise data.capacity, load fewer samples, or try again while this node and their origins are running; "+
+	return fmt.Sprintf("nothing was loaded: the node holds at most %d samples, "+
+		"and would have to drop %d samples of other nodes that no running member has promised to keep; "+
+		"raise data.capacity, load fewer samples, or try again while this node and their origins are running; "+
 		"to give them up, use g2g data purge or g2g data clear --received", e.limit, e.samples)
 }
 

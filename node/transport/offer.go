@@ -29,7 +29,9 @@ func (s *GossipService) Offer(ctx context.Context, pb *gossippb.OfferRequest) (*
 		return nil, status.Error(codes.PermissionDenied, "members only")
 	}
 
-	o := transfers.Offer{Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Leaving: pb.GetLeaving(), Absent: pb.GetAbsent()}
+	o := transfers.Offer{
+		Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Leaving: pb.GetLeaving(), Absent: pb.GetAbsent(),
+	}
 	r, err := s.Keeper.Keep(ctx, member.ID, o)
 	switch {
 	case errors.Is(err, transfers.ErrNotReplicating):
@@ -37,7 +39,9 @@ func (s *GossipService) Offer(ctx context.Context, pb *gossippb.OfferRequest) (*
 	case err != nil:
 		return nil, handlerError(err)
 	}
-	return &gossippb.OfferResponse{Held: r.Held, Accepted: r.Accepted, Scarce: r.Scarce, Manifests: r.ManifestHash, SampleHash: r.SampleHash}, nil
+	return &gossippb.OfferResponse{
+		Held: r.Held, Accepted: r.Accepted, Scarce: r.Scarce, Manifests: r.ManifestHash, SampleHash: r.SampleHash,
+	}, nil
 }
 
 // SendOffer makes an offer to the peer on conn. Its error can wrap ErrBusy or [transfers.ErrNotReplicating].
