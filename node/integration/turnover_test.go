@@ -173,6 +173,26 @@ func TestReplicatedAfterACrash(t *testing.T) {
 	}
 }
 
+// A member that lowers its capacity drops second copies, which the others restore without being asked.
+func TestSecondCopiesReturnAfterATrim(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const capacity, loads = 200, 75
+		f := startFleet(nw, 5, capacity, loads)
+		f.awaitSettled()
+
+		n := f.nodes[0]
+		n.cfg.Data.Capacity = loads
+		n.reload(n.cfg)
+		nw.advance(time.Minute)
+		if count := n.sampleCount(); count != loads {
+			t.Errorf("the node holds %d samples, want only its own %d", count, loads)
+		}
+		f.expectCopies("after the trim", 2)
+		killAll(f.nodes)
+	})
+}
+
 // Members that leave at the same moment do not rely on each other.
 func TestSimultaneousLeaves(t *testing.T) {
 	testenv.Long(t)

@@ -10,14 +10,12 @@ import (
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
 	// censusRest is how long a node rests after a census, for each member that it has asked, and once more.
 	censusRest = 200 * time.Millisecond
-	// movingRests is how many such rests must pass before a change of the members' samples causes a census. They change
-	// all the time while shares move, which takes no sample below two copies.
-	movingRests = 10
 	// followUp is how long after the census of a stop or a load a node takes another. A handover can last that long, and
 	// both can displace second copies.
 	followUp = 30 * time.Second
@@ -86,10 +84,8 @@ func (f *fetcher) reviewCensus(ctx context.Context, now time.Time) {
 	if f.needsFollowUp {
 		wait = min(wait, followUp)
 	}
-	if stamp != f.stamp {
+	if stamp != f.stamp || others != f.others {
 		wait = f.rest
-	} else if others != f.others {
-		wait = min(wait, movingRests*f.rest)
 	}
 	if f.running != nil || now.Sub(f.ended) < wait {
 		return
@@ -116,16 +112,26 @@ func (f *fetcher) endCensuses() {
 	f.unreplicated.Store(false)
 }
 
-// hashOfHolders returns a hash of the states of the members, and of their data as far as they report it.
+// hashOfHolders returns a hash of which members are reachable, and which are late.
 func hashOfHolders(holders []gossip.SampleHolder) (hash uint64) {
 	for _, h := range holders {
 		if h.Reachable {
-			hash += signature.Mix(h.ID.Prefix() ^ h.DataHash)
+			hash += signature.Mix(h.ID.Prefix())
 		} else if h.State == view.Late {
 			hash += h.ID.Prefix()
 		}
 	}
 	return hash
+}
+
+// anyShrank reports whether a member has fewer samples than before. Moving a share changes no count and takes no sample
+// below two copies, but deleting replicas or lowering the capacity does both.
+func anyShrank(before, after []gossip.SampleHolder) bool {
+	stored := make(map[pki.ID]uint64, len(before))
+	for _, h := range before {
+		stored[h.ID] = h.Stored
+	}
+	return slices.ContainsFunc(after, func(h gossip.SampleHolder) bool { return h.Stored < stored[h.ID] })
 }
 
 // startCensus takes a census in the background, because placing samples can take minutes.
