@@ -125,7 +125,7 @@ func (f *fleet) awaitSettled() {
 		if f.advance(time.Second); f.requesting() {
 			lastRequest = time.Now()
 		}
-		if time.Since(start) > 12*time.Minute {
+		if time.Since(start) > 8*time.Minute {
 			f.t.Fatal("the nodes never stop requesting data")
 		}
 	}
