@@ -152,14 +152,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.SdMs = floatMillis(g.Bound.StdDev)
 
 	self.Leaf = certificateOf(p.Leaf)
-	self.Signature = &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
-	if g.Sequence > 0 { // the node has published a heartbeat
-		self.Signature.AgeMs = millis(currentAge(p, g.Age))
-	}
-	if mean, ok := meanDistance(g.Peers); ok {
-		self.Signature.MeanDistance = &mean
-	}
-
+	self.Signature = ownSignatureOf(p)
 	self.DataHash = hashText(g.DataHash)
 	self.DataSync = string(g.DataSync)
 	self.Depth = count(p.Chain.Depth())
@@ -184,6 +177,19 @@ func selfOf(p Picture) *adminpb.Self {
 	self.PartialView = g.PartialView
 	self.Relay = relayStatusOf(p)
 	return self
+}
+
+// ownSignatureOf converts the data signature of a node that has joined a network.
+func ownSignatureOf(p Picture) *adminpb.Signature {
+	g := p.Gossip
+	own := &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
+	if g.Sequence > 0 { // the node has published a heartbeat
+		own.AgeMs = millis(currentAge(p, g.Age))
+	}
+	if mean, ok := meanDistance(g.Peers); ok {
+		own.MeanDistance = &mean
+	}
+	return own
 }
 
 // currentAge advances an age from the time of the state machine's snapshot to p.Now.

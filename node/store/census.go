@@ -42,8 +42,8 @@ func (s *Samples) CensusStamp() CensusStamp {
 // not block.
 func (s *Samples) OutdateCensus() { s.share.outdated.Add(1) }
 
-// A Roll lists the members for a census.
-type Roll struct {
+// Targets lists the members for a census.
+type Targets struct {
 	Asked  []pki.ID
 	Absent []pki.ID // those that have stopped or cannot be reached
 }
@@ -60,21 +60,21 @@ type Census struct {
 }
 
 // TakeCensus looks for another copy of each sample among the members, and offers them those that have none.
-func (s *Samples) TakeCensus(ctx context.Context, now time.Time, courier Courier, members Roll) (Census, error) {
-	return s.newCensus(now, courier, members).take(ctx)
+func (s *Samples) TakeCensus(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
+	return s.newCensus(now, sender, members).take(ctx)
 }
 
 // HandOver is like [Samples.TakeCensus] for a node that stops. It also relies on members that are short of space, ends
 // early if one holds the same samples, and delivers the node's latest deletion.
-func (s *Samples) HandOver(ctx context.Context, now time.Time, courier Courier, members Roll) (Census, error) {
-	c := s.newCensus(now, courier, members)
+func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
+	c := s.newCensus(now, sender, members)
 	c.leaving = true
 	return c.take(ctx)
 }
 
 // A census holds the state of TakeCensus or HandOver.
 type census struct {
-	*canvass
+	*fanOut
 	s      *Samples
 	now    time.Time
 	absent []uint64
@@ -89,9 +89,9 @@ type census struct {
 	err      error // of this store
 }
 
-func (s *Samples) newCensus(now time.Time, courier Courier, members Roll) *census {
+func (s *Samples) newCensus(now time.Time, sender Sender, members Targets) *census {
 	absent := lists.Map(members.Absent[:min(len(members.Absent), maxAbsent)], pki.ID.Prefix)
-	return &census{canvass: newCanvass(courier, members.Asked), s: s, now: now, absent: absent, refusing: map[pki.ID]bool{}}
+	return &census{fanOut: newFanOut(sender, members.Asked), s: s, now: now, absent: absent, refusing: map[pki.ID]bool{}}
 }
 
 func (c *census) take(ctx context.Context) (result Census, err error) {
@@ -135,7 +135,7 @@ func (c *census) run(ctx context.Context) (single int, err error) {
 	if c.scarce && !c.leaving { // the members are about to find the same, even those that are not full yet
 		return c.stat.Count, nil
 	}
-	settled := c.greet(ctx)
+	settled := c.probe(ctx)
 	if c.leaving {
 		if err := c.deliverManifest(ctx); err != nil || settled {
 			return 0, err
@@ -175,9 +175,9 @@ func (c *census) isReliable(member pki.ID) bool {
 	return !c.failed(member) && (c.leaving || !c.receipt(member).Scarce)
 }
 
-// greet sends an offer without questions to every member. It reports whether this node is leaving and one of them holds the same
+// probe sends an offer without questions to every member. It reports whether this node is leaving and one of them holds the same
 // samples. That settles everything, so it does not wait for the others then.
-func (c *census) greet(ctx context.Context) (settled bool) {
+func (c *census) probe(ctx context.Context) (settled bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	holdsTheSame := func(member pki.ID) bool {
@@ -315,9 +315,9 @@ func (c *census) offer(ctx context.Context, member pki.ID, prefixes []uint64) (r
 // deliver sends items to a member in batches, and returns them from the first batch on that it did not accept.
 func (c *census) deliver(ctx context.Context, member pki.ID, items [][]byte) (refused [][]byte) {
 	for len(items) > 0 {
-		n, space := 1, c.courier.BatchSize()-len(items[0])
-		for ; n < len(items) && len(items[n])+ItemFrame <= space; n++ {
-			space -= len(items[n]) + ItemFrame
+		n, space := 1, c.sender.BatchSize()-len(items[0])
+		for ; n < len(items) && len(items[n])+transfers.ItemFrame <= space; n++ {
+			space -= len(items[n]) + transfers.ItemFrame
 		}
 		if r, _ := c.send(ctx, member, transfers.Offer{Items: items[:n]}); !r.Accepted {
 			break

@@ -15,15 +15,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A directCourier carries a store's offers to the running stores of its network, which answer as a node does.
-type directCourier struct {
+// A directSender carries a store's offers to the running stores of its network, which answer as a node does.
+type directSender struct {
 	nw   *shareNetwork
 	from *sharer
 }
 
-func (directCourier) BatchSize() int { return 600 }
+func (directSender) BatchSize() int { return 600 }
 
-func (c directCourier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
+func (c directSender) Send(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
 	i := slices.IndexFunc(c.nw.running, func(n *sharer) bool { return n.id == to })
 	if i < 0 {
 		return transfers.Receipt{}, errors.New("connection refused")
@@ -34,7 +34,7 @@ func (c directCourier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (
 	if err != nil || len(o.Items) == 0 {
 		return r, err
 	}
-	if _, err := n.FindSpares(ctx, sampleTime, directCourier{c.nw, n}, excess); err != nil {
+	if _, err := n.FindSpares(ctx, sampleTime, directSender{c.nw, n}, excess); err != nil {
 		return r, err
 	}
 	r.Accepted, _, err = n.Keep(sampleTime, o)
@@ -42,7 +42,7 @@ func (c directCourier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (
 }
 
 // viewOf returns the members that a store knows.
-func (nw *shareNetwork) viewOf(n *sharer) (members Roll) {
+func (nw *shareNetwork) viewOf(n *sharer) (members Targets) {
 	members.Absent = nw.absent
 	for _, m := range nw.membersFor(n).Running {
 		members.Asked = append(members.Asked, m.ID)
@@ -51,14 +51,14 @@ func (nw *shareNetwork) viewOf(n *sharer) (members Roll) {
 }
 
 func (nw *shareNetwork) takeCensus(n *sharer) Census {
-	return testutil.Must(n.TakeCensus(nw.t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n)))
+	return testutil.Must(n.TakeCensus(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n)))
 }
 
 // leave stops a store gracefully, and returns how many last copies it keeps. The others learn of that only from its
 // offers, until the next announcement.
 func (nw *shareNetwork) leave(n *sharer) (lastCopies int) {
 	nw.running = slices.DeleteFunc(nw.running, func(other *sharer) bool { return other == n })
-	lastCopies = testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n))).Single
+	lastCopies = testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n))).Single
 	nw.absent = append(nw.absent, n.id)
 	return lastCopies
 }
@@ -176,7 +176,7 @@ func TestTurnoverLosesNothing(t *testing.T) {
 }
 
 // In a partial view, a store that has told a member that it holds samples needs new confirmations to drop them.
-func TestVouchingVoidsConfirmations(t *testing.T) {
+func TestConfirmingDiscardsConfirmations(t *testing.T) {
 	nw := newShareNetwork(t, 16, 100)
 	for range 5 {
 		nw.join(30)
@@ -192,7 +192,7 @@ func TestVouchingVoidsConfirmations(t *testing.T) {
 		members := nw.membersFor(n)
 		members.Partial = partial
 		testutil.NoError(t, n.SetMembers(sampleTime, members))
-		testutil.Must(directCourier{nw, nw.running[1]}.Send(t.Context(), n.id, everyRange))
+		testutil.Must(directSender{nw, nw.running[1]}.Send(t.Context(), n.id, everyRange))
 		if confirmed := n.confirmed(); (confirmed == 0) != partial {
 			t.Errorf("with a partial view %t, %d samples are still confirmed", partial, confirmed)
 		}
@@ -285,7 +285,7 @@ func TestCensusNamesAbsentMembers(t *testing.T) {
 	nw.absent = []pki.ID{victim.id}
 	stamp := unaware.CensusStamp()
 
-	testutil.Must(n.TakeCensus(t.Context(), sampleTime, directCourier{nw, n}, nw.viewOf(n)))
+	testutil.Must(n.TakeCensus(t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n)))
 	if _, relies := unaware.share.inventories.byOrigin[victim.id]; relies {
 		t.Error("the store still has the victim's inventory")
 	}
@@ -372,15 +372,15 @@ func TestOffersAreChecked(t *testing.T) {
 		t.Error("an offer has changed the samples")
 	}
 
-	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentCourier{}, Roll{Asked: []pki.ID{origin.id}}))
+	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentSender{}, Targets{Asked: []pki.ID{origin.id}}))
 	if census.Single != 20 || census.Failed != 1 {
 		t.Errorf("got %+v, want 20 single copies and a member that has failed", census)
 	}
 }
 
-// A silentCourier answers no question, but accepts every sample.
-type silentCourier struct{ directCourier }
+// A silentSender answers no question, but accepts every sample.
+type silentSender struct{ directSender }
 
-func (silentCourier) Send(context.Context, pki.ID, transfers.Offer) (transfers.Receipt, error) {
+func (silentSender) Send(context.Context, pki.ID, transfers.Offer) (transfers.Receipt, error) {
 	return transfers.Receipt{Accepted: true}, nil
 }

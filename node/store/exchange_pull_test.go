@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transfers"
 )
 
 // A roundCost is the traffic of one round.
@@ -23,7 +24,7 @@ func measureRound(t *testing.T, p *Pull, caller, responder *Samples, limit int) 
 	for more := true; more; {
 		request := testutil.Must(caller.Request(sampleTime, p, limit))
 		items := testutil.Must(responder.Answer(sampleTime, request, limit))
-		answerSize := len(bytes.Join(items, nil)) + ItemFrame*len(items)
+		answerSize := len(bytes.Join(items, nil)) + transfers.ItemFrame*len(items)
 		if len(request) > min(limit, maxRequest) || answerSize > limit {
 			t.Fatalf("a request has %d bytes and its answer %d, but the limit is %d", len(request), answerSize, limit)
 		}
@@ -295,7 +296,7 @@ func FuzzSampleRequest(f *testing.F) {
 			return
 		}
 		testutil.NoError(t, err)
-		if size := len(bytes.Join(items, nil)) + ItemFrame*len(items); size > limit || len(encoded) > maxRequest {
+		if size := len(bytes.Join(items, nil)) + transfers.ItemFrame*len(items); size > limit || len(encoded) > maxRequest {
 			t.Fatalf("a request of %d bytes got an answer of %d bytes", len(encoded), size)
 		}
 		r, a := testutil.Must(parseRequest(encoded)), testutil.Must(parseAnswer(items))

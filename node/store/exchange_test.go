@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -490,10 +491,10 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
-				size += len(item) + ItemFrame
+				size += len(item) + transfers.ItemFrame
 			}
 			// The end marker is sent even if it exceeds the limit.
-			if size > max(limit, endingSize+ItemFrame) {
+			if size > max(limit, endingSize+transfers.ItemFrame) {
 				t.Errorf("the response has %d bytes, but the limit is %d", size, limit)
 			}
 		}

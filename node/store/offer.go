@@ -24,9 +24,9 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 	if s.suspect.Load() {
 		return transfers.Receipt{}, 0, errSuspect
 	}
-	if o.IsGreeting() {
+	if o.IsProbe() {
 		s.mu.Lock()
-		s.acceptGreeting(from, o)
+		s.acceptProbe(from, o)
 		s.mu.Unlock()
 	}
 
@@ -41,7 +41,7 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 		}
 
 		if s.share.partialView {
-			s.share.vouch(o)
+			s.share.discardConfirmations(o)
 		}
 
 		r.Scarce = t.dropsSecondCopies()
@@ -53,9 +53,9 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 	return r, excess, err
 }
 
-// acceptGreeting prepares the store for a member that is about to rely on its copies. The store must not drop them on the
+// acceptProbe prepares the store for a member that is about to rely on its copies. The store must not drop them on the
 // word of members that have stopped, which the sender may have noticed first. The caller holds s.mu.
-func (s *Samples) acceptGreeting(from pki.ID, o transfers.Offer) {
+func (s *Samples) acceptProbe(from pki.ID, o transfers.Offer) {
 	if o.Leaving {
 		s.share.dismiss(from)
 	}
@@ -66,10 +66,10 @@ func (s *Samples) acceptGreeting(from pki.ID, o transfers.Offer) {
 	}
 }
 
-// vouch forgets the confirmations in the ranges that an offer asks about, so that the store asks for them again before it
+// discardConfirmations forgets the confirmations in the ranges that an offer asks about, so that the store asks for them again before it
 // drops a sample that the sender relies on. In a partial view, they can outlive the copies: a witness may have dropped its
 // own, relying on members that have stopped unnoticed.
-func (sh *share) vouch(o transfers.Offer) {
+func (sh *share) discardConfirmations(o transfers.Offer) {
 	for _, value := range slices.Concat(o.Ranges, o.Samples) {
 		keyRange := rangeOf(value)
 		if sh.confirmations.byRange[keyRange] != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -373,7 +374,7 @@ func TestInventoriesAreChecked(t *testing.T) {
 		}
 	}
 
-	tooSmall := testutil.Must(s.Answer(sampleTime, asked.encode(), endingSize+ItemFrame))
+	tooSmall := testutil.Must(s.Answer(sampleTime, asked.encode(), endingSize+transfers.ItemFrame))
 	if took := testutil.Must(s.Accept(sampleTime, &Pull{last: asked}, tooSmall)); !took.Stuck || !took.More {
 		t.Errorf("an inventory that does not fit: got %+v, want a stuck round that continues", took)
 	}

@@ -21,18 +21,18 @@ const (
 
 // FindSpares asks the running members about the least wanted received samples, until n of them have two witnesses or ctx
 // ends. It returns how many it has found. A sample that it cannot find two witnesses for may still have gained one.
-func (s *Samples) FindSpares(ctx context.Context, now time.Time, courier Courier, n int) (found int, err error) {
-	return s.findSpares(ctx, now, courier, n, safeWitnesses)
+func (s *Samples) FindSpares(ctx context.Context, now time.Time, sender Sender, n int) (found int, err error) {
+	return s.findSpares(ctx, now, sender, n, safeWitnesses)
 }
 
 // FindAnySpares is like [Samples.FindSpares], but is content with one witness.
-func (s *Samples) FindAnySpares(ctx context.Context, now time.Time, courier Courier, n int) (found int, err error) {
-	return s.findSpares(ctx, now, courier, n, minWitnesses)
+func (s *Samples) FindAnySpares(ctx context.Context, now time.Time, sender Sender, n int) (found int, err error) {
+	return s.findSpares(ctx, now, sender, n, minWitnesses)
 }
 
 // A spareSearch holds the state of findSpares.
 type spareSearch struct {
-	*canvass
+	*fanOut
 	s         *Samples
 	now       time.Time
 	witnesses int
@@ -42,10 +42,10 @@ type spareSearch struct {
 	revoked uint64
 }
 
-func (s *Samples) findSpares(ctx context.Context, now time.Time, courier Courier, n, witnesses int) (found int, err error) {
+func (s *Samples) findSpares(ctx context.Context, now time.Time, sender Sender, n, witnesses int) (found int, err error) {
 	for range maxSpareSearches {
 		search := &spareSearch{s: s, now: now, witnesses: witnesses}
-		found, err = search.run(ctx, courier, n)
+		found, err = search.run(ctx, sender, n)
 		if err != nil || search.isCurrent() {
 			return found, err
 		}
@@ -56,7 +56,7 @@ func (s *Samples) findSpares(ctx context.Context, now time.Time, courier Courier
 // isCurrent reports whether the confirmations that the search has collected still count.
 func (search *spareSearch) isCurrent() bool { return search.revoked == search.s.Revocations() }
 
-func (search *spareSearch) run(ctx context.Context, courier Courier, n int) (found int, err error) {
+func (search *spareSearch) run(ctx context.Context, sender Sender, n int) (found int, err error) {
 	var known int
 	search.revoked = search.s.Revocations()
 	err = search.inspect(func(t *sampleTx) {
@@ -67,7 +67,7 @@ func (search *spareSearch) run(ctx context.Context, courier Courier, n int) (fou
 				members = append(members, id)
 			}
 		}
-		search.canvass = newCanvass(courier, members)
+		search.fanOut = newFanOut(sender, members)
 		search.self = t.index.Owner
 		search.ranges = slices.Clone(sh.preference.order[:t.lastPlace()+1])
 		known = t.countSpares(search.witnesses, n)

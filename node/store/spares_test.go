@@ -22,7 +22,7 @@ func (nw *shareNetwork) load(n *sharer, opt LoadOptions, samples [][]float32) er
 				}
 			}
 		}
-		testutil.Must(n.FindSpares(ctx, sampleTime, directCourier{nw, n}, wanted))
+		testutil.Must(n.FindSpares(ctx, sampleTime, directSender{nw, n}, wanted))
 	}
 	for _, sample := range samples {
 		_ = l.Add(sample) // Commit returns the error too

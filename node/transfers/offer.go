@@ -2,8 +2,8 @@ package transfers
 
 import "errors"
 
-// itemFrame is the overhead of an item in a message, in bytes.
-const itemFrame = 4
+// ItemFrame is the overhead of an item in a message, in bytes.
+const ItemFrame = 4
 
 // ErrNotReplicating refuses an [Offer] to a member that takes no part in the replication of samples, or is stopping.
 var ErrNotReplicating = errors.New("the member does not replicate samples")
@@ -18,14 +18,14 @@ type Offer struct {
 	Absent  []uint64 // the ID prefixes of the members that may have stopped
 }
 
-// IsGreeting reports whether the offer has neither questions nor items, like the first one of a census.
-func (o Offer) IsGreeting() bool { return len(o.Ranges)+len(o.Samples)+len(o.Items) == 0 }
+// IsProbe reports whether the offer has neither questions nor items, like the first one of a census.
+func (o Offer) IsProbe() bool { return len(o.Ranges)+len(o.Samples)+len(o.Items) == 0 }
 
 // Size returns about how many bytes the offer takes in a message.
 func (o Offer) Size() int {
 	size := 8 * (len(o.Ranges) + len(o.Samples) + len(o.Absent))
 	for _, item := range o.Items {
-		size += len(item) + itemFrame
+		size += len(item) + ItemFrame
 	}
 	return size
 }

@@ -136,7 +136,7 @@ func anyShrank(before, after []gossip.SampleHolder) bool {
 
 // startCensus takes a census in the background, because placing samples can take minutes.
 func (f *fetcher) startCensus(ctx context.Context, now time.Time) {
-	members := rollOf(f.holders)
+	members := targetsOf(f.holders)
 	result := censusResult{complete: !slices.ContainsFunc(f.holders, cannotBeAsked)}
 	done := make(chan censusResult, 1)
 	f.running = done
@@ -147,13 +147,13 @@ func (f *fetcher) startCensus(ctx context.Context, now time.Time) {
 		if r.Dir.Samples().Usage().Partial { // only the inventories show whether space is scarce
 			r.fetchInventories(ctx)
 		}
-		result.Census, result.err = r.Dir.Samples().TakeCensus(ctx, now, r.newCourier(false), members)
+		result.Census, result.err = r.Dir.Samples().TakeCensus(ctx, now, r.newSender(false), members)
 		done <- result
 	})
 }
 
-// rollOf sorts out the members that may answer an offer, and those that may have stopped.
-func rollOf(holders []gossip.SampleHolder) (members store.Roll) {
+// targetsOf sorts out the members that may answer an offer, and those that may have stopped.
+func targetsOf(holders []gossip.SampleHolder) (members store.Targets) {
 	for _, h := range holders {
 		if !h.Reachable {
 			members.Absent = append(members.Absent, h.ID)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -94,13 +94,13 @@ func (r *Replicator) beginAccepted() bool {
 
 // fit returns the leading items that fit in capacity, except for those that no batch can hold.
 func (r *Replicator) fit(items [][]byte, capacity int) (fitting [][]byte) {
-	capacity += store.ItemFrame // a message has space for the first item's overhead
+	capacity += transfers.ItemFrame // a message has space for the first item's overhead
 	for _, item := range items {
 		if len(item) > transport.MaxRoom {
 			r.warn("skipped an item that is too large to replicate", "bytes", len(item), "limit", transport.MaxRoom)
 			continue
 		}
-		capacity -= len(item) + store.ItemFrame
+		capacity -= len(item) + transfers.ItemFrame
 		if capacity < 0 {
 			break
 		}

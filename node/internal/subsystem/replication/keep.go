@@ -103,7 +103,7 @@ func (r *Replicator) storeOffer(ctx context.Context, o transfers.Offer, excess i
 		// Half of the time is left for the turn and the disk.
 		ctx, cancel := context.WithTimeout(ctx, transport.KeepTime/2)
 		defer cancel()
-		found, err := samples.FindSpares(ctx, time.Now(), r.newCourier(true), excess)
+		found, err := samples.FindSpares(ctx, time.Now(), r.newSender(true), excess)
 		if err != nil {
 			return false, err
 		}

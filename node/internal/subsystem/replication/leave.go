@@ -44,7 +44,7 @@ func (r *Replicator) HandOver(ctx context.Context) (lastCopies, unshared int) {
 func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (lastCopies int, isAlone bool) {
 	// Within capacity, the active peers hold everything, and the node is connected to them already.
 	onlyActive := !r.overCapacity.Load()
-	courier := r.newCourier(true)
+	sender := r.newSender(true)
 	presumedToHoldAll := func(h gossip.SampleHolder) bool { return h.Reachable && !h.Offers && hash != 0 && h.DataHash == hash }
 	fruitless := 0
 	for {
@@ -54,7 +54,7 @@ func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (last
 		}
 
 		included := lists.Filter(known.holders, func(h gossip.SampleHolder) bool { return h.Active || !h.Reachable || !onlyActive })
-		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), courier, rollOf(included))
+		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), sender, targetsOf(included))
 		if err != nil {
 			r.Log.Error("failed to hand over samples", "error", err)
 			return count, false

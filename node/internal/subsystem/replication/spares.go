@@ -22,11 +22,11 @@ func (r *Replicator) findSparesForLoad(ctx context.Context, n int) {
 	}
 	r.fetchInventories(ctx)
 
-	courier := r.newCourier(true)
+	sender := r.newSender(true)
 	briefly, cancel := context.WithTimeout(ctx, safeSearchTime)
 	defer cancel()
-	if found, err := samples.FindSpares(briefly, time.Now(), courier, n); found < n && err == nil {
-		_, _ = samples.FindAnySpares(ctx, time.Now(), courier, n)
+	if found, err := samples.FindSpares(briefly, time.Now(), sender, n); found < n && err == nil {
+		_, _ = samples.FindAnySpares(ctx, time.Now(), sender, n)
 	}
 }
 

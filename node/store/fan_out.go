@@ -15,21 +15,21 @@ import (
 const (
 	// searchDepth is how many of a range's best members are asked for one of its samples.
 	searchDepth = 8
-	// maxCanvassed is how many members are asked at once.
-	maxCanvassed = 16
+	// maxFanOut is how many members are asked at once.
+	maxFanOut = 16
 )
 
-// A Courier carries offers to other members. It must be safe for concurrent use.
-type Courier interface {
+// A Sender carries offers to other members. It must be safe for concurrent use.
+type Sender interface {
 	// BatchSize returns how many bytes the next offer should have at most.
 	BatchSize() int
 	// Send returns a member's answer to an offer. An error that wraps transfers.ErrNotReplicating excuses the member.
 	Send(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error)
 }
 
-// A canvass asks several members about samples, in the order of their scores. It identifies samples by their key prefixes.
-type canvass struct {
-	courier Courier
+// A fanOut asks several members about samples, in the order of their scores. It identifies samples by their key prefixes.
+type fanOut struct {
+	sender  Sender
 	members []pki.ID
 	leaving bool
 	ranked  map[uint64][]pki.ID // a cache: the best members of each range
@@ -39,23 +39,23 @@ type canvass struct {
 	failures map[pki.ID]error             // these members are not asked again
 }
 
-func newCanvass(courier Courier, members []pki.ID) *canvass {
-	return &canvass{
-		courier: courier, members: members,
+func newFanOut(sender Sender, members []pki.ID) *fanOut {
+	return &fanOut{
+		sender: sender, members: members,
 		ranked: map[uint64][]pki.ID{}, receipts: map[pki.ID]transfers.Receipt{}, failures: map[pki.ID]error{},
 	}
 }
 
 // best returns the member that has a given rank in a sample's range, or the zero ID. The rank is below searchDepth.
-func (c *canvass) best(prefix uint64, rank int) pki.ID {
+func (f *fanOut) best(prefix uint64, rank int) pki.ID {
 	keyRange := rangeOf(prefix)
-	ranked, ok := c.ranked[keyRange]
+	ranked, ok := f.ranked[keyRange]
 	if !ok {
-		ranked = slices.SortedFunc(slices.Values(c.members), func(a, b pki.ID) int {
+		ranked = slices.SortedFunc(slices.Values(f.members), func(a, b pki.ID) int {
 			return cmp.Compare(score(b, keyRange), score(a, keyRange))
 		})
 		ranked = slices.Clone(ranked[:min(len(ranked), searchDepth)])
-		c.ranked[keyRange] = ranked
+		f.ranked[keyRange] = ranked
 	}
 	if rank >= len(ranked) {
 		return pki.ID{}
@@ -63,25 +63,25 @@ func (c *canvass) best(prefix uint64, rank int) pki.ID {
 	return ranked[rank]
 }
 
-// exclude removes the members that match from the canvass, so that others move up in rank.
-func (c *canvass) exclude(matches func(pki.ID) bool) {
-	remaining := slices.DeleteFunc(slices.Clone(c.members), matches)
-	if len(remaining) < len(c.members) {
-		c.members = remaining
-		clear(c.ranked)
+// exclude removes the members that match, so that others move up in rank.
+func (f *fanOut) exclude(matches func(pki.ID) bool) {
+	remaining := slices.DeleteFunc(slices.Clone(f.members), matches)
+	if len(remaining) < len(f.members) {
+		f.members = remaining
+		clear(f.ranked)
 	}
 }
 
-func (c *canvass) failed(member pki.ID) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.failures[member] != nil
+func (f *fanOut) failed(member pki.ID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.failures[member] != nil
 }
 
-func (c *canvass) receipt(member pki.ID) transfers.Receipt {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.receipts[member]
+func (f *fanOut) receipt(member pki.ID) transfers.Receipt {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.receipts[member]
 }
 
 // A visit deals with some samples or ranges at one member, and returns those that remain pending.
@@ -89,19 +89,19 @@ type visit func(member pki.ID, pending []uint64) (remaining []uint64)
 
 // round assigns each pending value to a member, or to none with the zero ID. It visits the members concurrently, and
 // returns the values that remain pending.
-func (c *canvass) round(pending []uint64, assign func(uint64) pki.ID, visit visit) []uint64 {
+func (f *fanOut) round(pending []uint64, assign func(uint64) pki.ID, visit visit) []uint64 {
 	assigned := map[pki.ID][]uint64{}
 	for _, value := range pending {
 		member := assign(value)
 		assigned[member] = append(assigned[member], value)
 	}
-	return c.visitAll(assigned, visit)
+	return f.visitAll(assigned, visit)
 }
 
-func (c *canvass) visitAll(assigned map[pki.ID][]uint64, visit visit) []uint64 {
+func (f *fanOut) visitAll(assigned map[pki.ID][]uint64, visit visit) []uint64 {
 	members := slices.SortedFunc(maps.Keys(assigned), pki.ID.Compare)
 	remaining := make([][]uint64, len(members))
-	slots := make(chan struct{}, maxCanvassed)
+	slots := make(chan struct{}, maxFanOut)
 	var visits sync.WaitGroup
 	for i, member := range members {
 		remaining[i] = assigned[member]
@@ -119,23 +119,23 @@ func (c *canvass) visitAll(assigned map[pki.ID][]uint64, visit visit) []uint64 {
 }
 
 // send makes an offer to a member, unless an earlier one has failed. It reports whether the member has answered.
-func (c *canvass) send(ctx context.Context, to pki.ID, o transfers.Offer) (r transfers.Receipt, ok bool) {
-	if c.failed(to) {
+func (f *fanOut) send(ctx context.Context, to pki.ID, o transfers.Offer) (r transfers.Receipt, ok bool) {
+	if f.failed(to) {
 		return transfers.Receipt{}, false
 	}
-	o.Leaving = c.leaving
-	r, err := c.courier.Send(ctx, to, o)
+	o.Leaving = f.leaving
+	r, err := f.sender.Send(ctx, to, o)
 	if asked := len(o.Ranges) + len(o.Samples); err == nil && len(r.Held) != asked {
 		err = fmt.Errorf("got %d answers to %d questions: %w", len(r.Held), asked, ErrItems)
 	}
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if err != nil {
-		c.failures[to] = err
+		f.failures[to] = err
 		return transfers.Receipt{}, false
 	}
-	c.receipts[to] = r
+	f.receipts[to] = r
 	return r, true
 }
 
@@ -144,10 +144,10 @@ func aboutRanges(names []uint64) transfers.Offer     { return transfers.Offer{Ra
 func aboutSamples(prefixes []uint64) transfers.Offer { return transfers.Offer{Samples: prefixes} }
 
 // ask splits ranges or samples into those that a member holds and the rest. It sends at least one offer.
-func (c *canvass) ask(ctx context.Context, member pki.ID, values []uint64, about func([]uint64) transfers.Offer) (held, rest []uint64) {
+func (f *fanOut) ask(ctx context.Context, member pki.ID, values []uint64, about func([]uint64) transfers.Offer) (held, rest []uint64) {
 	for {
-		batch := values[:min(len(values), c.courier.BatchSize()/8)]
-		r, ok := c.send(ctx, member, about(batch))
+		batch := values[:min(len(values), f.sender.BatchSize()/8)]
+		r, ok := f.send(ctx, member, about(batch))
 		if !ok {
 			return held, append(rest, values...)
 		}

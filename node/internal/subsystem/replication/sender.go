@@ -16,71 +16,71 @@ const (
 	// slowOffer is the duration from which an offer halves the size of the next ones. It allows for the round trips in
 	// which the receiver makes space.
 	slowOffer = time.Second
-	// busyPatience is how long a courier repeats an offer to a busy member.
+	// busyPatience is how long a sender repeats an offer to a busy member.
 	busyPatience = 5 * time.Second
 )
 
 var errTurnedOff = errors.New("replication was turned off")
 
-// A courier is a [store.Courier] that stays within data.rate. It goes before the peers that fetch from this node, because
+// A sender is a [store.Sender] that stays within data.rate. It goes before the peers that fetch from this node, because
 // its samples have no other copy.
-type courier struct {
+type sender struct {
 	*Replicator
 	urgent bool         // somebody waits for its questions, so they may overdraw the budget
 	batch  atomic.Int64 // for all members, because they may share a slow link
 }
 
-func (r *Replicator) newCourier(urgent bool) *courier {
-	c := &courier{Replicator: r, urgent: urgent}
-	c.batch.Store(2 * transfers.MinBatch)
-	return c
+func (r *Replicator) newSender(urgent bool) *sender {
+	s := &sender{Replicator: r, urgent: urgent}
+	s.batch.Store(2 * transfers.MinBatch)
+	return s
 }
 
-func (c *courier) BatchSize() int { return int(c.batch.Load()) }
+func (s *sender) BatchSize() int { return int(s.batch.Load()) }
 
-func (c *courier) Send(ctx context.Context, to pki.ID, o transfers.Offer) (r transfers.Receipt, err error) {
+func (s *sender) Send(ctx context.Context, to pki.ID, o transfers.Offer) (r transfers.Receipt, err error) {
 	err = whileBusy(ctx, func() (err error) {
-		r, err = c.sendOnce(ctx, to, o)
+		r, err = s.sendOnce(ctx, to, o)
 		return err
 	})
 	if err != nil {
-		c.Log.Debug("failed to offer samples to a member", "peer", to.Short(), "error", err)
+		s.Log.Debug("failed to offer samples to a member", "peer", to.Short(), "error", err)
 	}
 	return r, err
 }
 
-func (c *courier) sendOnce(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
-	if err := c.pay(ctx, o); err != nil {
+func (s *sender) sendOnce(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
+	if err := s.pay(ctx, o); err != nil {
 		return transfers.Receipt{}, err
 	}
 
 	start := time.Now()
-	c.out.meter.Add(start, o.Size())
-	r, err := transport.SendOffer(ctx, c.channel(ctx, to), o)
-	c.in.meter.Add(time.Now(), len(r.Held))
+	s.out.meter.Add(start, o.Size())
+	r, err := transport.SendOffer(ctx, s.channel(ctx, to), o)
+	s.in.meter.Add(time.Now(), len(r.Held))
 
-	switch batch := c.BatchSize(); {
+	switch batch := s.BatchSize(); {
 	case 2*o.Size() < batch: // a small offer says nothing about the link
 	case time.Since(start) >= slowOffer:
-		c.batch.Store(int64(max(batch/2, transfers.MinBatch)))
+		s.batch.Store(int64(max(batch/2, transfers.MinBatch)))
 	case err == nil:
-		c.batch.Store(int64(min(2*batch, transfers.MaxBatch)))
+		s.batch.Store(int64(min(2*batch, transfers.MaxBatch)))
 	}
 	return r, err
 }
 
 // pay takes the size of an offer from the budget, and waits for that if the offer can wait.
-func (c *courier) pay(ctx context.Context, o transfers.Offer) error {
+func (s *sender) pay(ctx context.Context, o transfers.Offer) error {
 	switch isQuestion := len(o.Items) == 0; {
-	case !c.replicatesSamples():
+	case !s.replicatesSamples():
 		return errTurnedOff
 	case isQuestion && o.Leaving: // the time that is left belongs to the samples
 		return nil
-	case isQuestion && c.urgent && !c.out.isExhausted():
-		c.out.spend(o.Size())
+	case isQuestion && s.urgent && !s.out.isExhausted():
+		s.out.spend(o.Size())
 		return nil
 	}
-	return c.out.limiter.WaitN(ctx, o.Size())
+	return s.out.limiter.WaitN(ctx, o.Size())
 }
 
 // channel returns the channel for calls to a member that fit in one message.
