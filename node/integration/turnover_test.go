@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +32,8 @@ type turnoverModel struct {
 	*fleet
 	random  *rand.Rand
 	counted map[point]int // the copies of each sample at the last check
+
+	replicated bool // all nodes have said so since the last crash
 }
 
 func startTurnover(f *fleet, seed uint64, size int) *turnoverModel {
@@ -75,7 +78,7 @@ func (m *turnoverModel) replaceGracefully() {
 	if lastCopies, _ := n.leave(); lastCopies > 0 {
 		m.t.Fatalf("%s could not hand over %d samples", n.name, lastCopies)
 	}
-	m.check("a graceful stop", 1)
+	m.check("a graceful stop", 2)
 
 	if m.random.IntN(2) == 0 {
 		testutil.NoError(m.t, m.nodes[0].Evict(context.Background(), id, "retired"))
@@ -83,11 +86,20 @@ func (m *turnoverModel) replaceGracefully() {
 	m.join()
 }
 
-// replaceAfterCrash waits until the samples are replicated, and kills a node while a newcomer moves the shares.
+// ensureReplicated waits until all nodes say that they are replicated, unless they have since the last crash.
+func (m *turnoverModel) ensureReplicated() {
+	m.t.Helper()
+	if !m.replicated {
+		m.awaitReplicated(m.nodes...)
+	}
+	m.replicated = true
+	m.expectCopies("replicated", 2)
+}
+
+// replaceAfterCrash kills a node of a replicated fleet while a newcomer moves the shares.
 func (m *turnoverModel) replaceAfterCrash() {
 	m.t.Helper()
-	m.awaitReplicated(m.nodes...)
-	m.expectCopies("replicated", 2)
+	m.ensureReplicated()
 	victim := m.removeRandom()
 	m.nodes = append(m.nodes, victim)
 	m.join()
@@ -96,6 +108,7 @@ func (m *turnoverModel) replaceAfterCrash() {
 	m.nodes = slices.DeleteFunc(m.nodes, func(n *testNode) bool { return n == victim })
 	id := victim.ID()
 	victim.kill()
+	m.replicated = false
 	m.check("a crash", 1)
 
 	// Until the members have noticed the crash, they take the victim for a witness.
@@ -107,7 +120,7 @@ func (m *turnoverModel) replaceAfterCrash() {
 }
 
 // At any rate of graceful stops, evictions and joins, and with a crash whenever the nodes say that they are replicated, no
-// sample is lost, and moving shares takes none below two copies.
+// sample is lost. Only a crash takes one below two copies.
 func TestTurnoverModel(t *testing.T) {
 	testenv.Long(t)
 	const size, capacity, replacements = 7, 200, 8
@@ -116,6 +129,9 @@ func TestTurnoverModel(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				m := startTurnover(&fleet{testNetwork: nw, capacity: capacity}, seed, size)
 				every := []time.Duration{0, time.Second, 5 * time.Second, 20 * time.Second}[seed%4]
+				if seed%3 != 0 {
+					m.ensureReplicated()
+				}
 				for range replacements {
 					m.pass(every)
 					if m.random.IntN(6) == 0 {
@@ -132,15 +148,17 @@ func TestTurnoverModel(t *testing.T) {
 	}
 }
 
-// Graceful replacements also lose nothing if no node knows all members.
+// Graceful replacements and a crash just after them also lose nothing if no node knows all members.
 func TestTurnoverBeyondTheView(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		m := startTurnover(&fleet{testNetwork: nw, capacity: 100, viewSize: gossip.MaxActive + 8}, 0, *fleetSize)
-		for _, every := range []time.Duration{10 * time.Second, 0, 0, time.Second, 0, 5 * time.Second, 0} {
+		m.ensureReplicated()
+		for _, every := range []time.Duration{0, 0, 0, time.Second, 0, 5 * time.Second, 0} {
 			m.pass(every)
 			m.replaceGracefully()
 		}
+		m.replaceAfterCrash()
 		m.pass(20 * time.Second)
 
 		single := lists.Count(slices.Collect(maps.Values(m.counted)), func(copies int) bool { return copies < 2 })
@@ -265,6 +283,43 @@ func TestHandOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member without space for a handover does not drop its replicas on the word of an origin that has just crashed.
+func TestHandOverJustAfterACrash(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const capacity = 100
+		f := &fleet{testNetwork: nw, capacity: capacity}
+		slowToNotice := func(tn *testNode) {
+			tn.cfg.Gossip.Interval = time.Minute
+			tn.cfg.Signature.Period = time.Minute
+		}
+		var frozen *atomic.Bool
+		leaving := nw.startFounder(f.configure, slowToNotice)
+		receiver := nw.joinServer(1, leaving, f.configure, slowToNotice)
+		crashing := nw.joinServer(2, leaving, f.configure, slowToNotice, func(tn *testNode) { frozen = freezable(tn) })
+		f.nodes = []*testNode{leaving, receiver, crashing}
+		nw.advance(time.Minute)
+
+		crashing.loadSeries(0, capacity)
+		leaving.loadSeries(capacity, capacity)
+		replicas := func() int {
+			samples := testutil.Must(receiver.DrawData(context.Background(), capacity))
+			return lists.Count(samples, func(sample []float32) bool { return sample[0] < capacity })
+		}
+		nw.advance(10 * time.Minute)
+		before := replicas()
+
+		frozen.Store(true)
+		if lastCopies, _ := leaving.leave(); lastCopies < before {
+			t.Errorf("reported %d last copies, want at least %d", lastCopies, before)
+		}
+		if after := replicas(); after != before || before == 0 {
+			t.Errorf("the receiver has kept %d of the crashed origin's %d replicas", after, before)
+		}
+		killAll(f.nodes)
+	})
 }
 
 // A node that stops before it has heard from the others does not conclude that it is alone.

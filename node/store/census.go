@@ -20,13 +20,6 @@ import (
 //
 // One other copy is proof enough. Its holder drops it only with two witnesses, of which at most one is this node.
 
-// offerBytes and offerSamples limit the samples that a census reads at once, after it has asked for them again. A member
-// may be fetching the same samples meanwhile.
-const (
-	offerBytes   = 256 << 10
-	offerSamples = 1000
-)
-
 // maxAbsent limits the absent members that a census names, so that they fit in a message.
 const maxAbsent = 4096
 
@@ -53,6 +46,7 @@ type Census struct {
 	Stamp  CensusStamp // from its start
 	Placed int         // samples that members have accepted
 	Single int         // samples of which no other copy is known
+	Double int         // samples for which a handover has found one other copy, but wanted two
 
 	Answered int // members that have answered
 	Failed   int // members that have not, unless they were excused
@@ -61,15 +55,8 @@ type Census struct {
 
 // TakeCensus looks for another copy of each sample among the members, and offers them those that have none.
 func (s *Samples) TakeCensus(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
-	return s.newCensus(now, sender, members).take(ctx)
-}
-
-// HandOver is like [Samples.TakeCensus] for a node that stops. It also relies on members that are short of space, ends
-// early if one holds the same samples, and delivers the node's latest deletion.
-func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
 	c := s.newCensus(now, sender, members)
-	c.leaving = true
-	return c.take(ctx)
+	return c.take(ctx, c.ensureReplicas)
 }
 
 // A census holds the state of TakeCensus or HandOver.
@@ -83,6 +70,9 @@ type census struct {
 	sampleHash uint64
 	scarce     bool
 
+	found   *holders // receives the copies that the census finds or places; nil if they are of no further use
+	skipped *holders // the copies that do not count; nil for none
+
 	offerMu  sync.Mutex
 	refusing map[pki.ID]bool
 	placed   int
@@ -91,10 +81,11 @@ type census struct {
 
 func (s *Samples) newCensus(now time.Time, sender Sender, members Targets) *census {
 	absent := lists.Map(members.Absent[:min(len(members.Absent), maxAbsent)], pki.ID.Prefix)
-	return &census{fanOut: newFanOut(sender, members.Asked), s: s, now: now, absent: absent, refusing: map[pki.ID]bool{}}
+	return &census{fanOut: newFanOut(sender, members.Asked), s: s, now: now, absent: absent}
 }
 
-func (c *census) take(ctx context.Context) (result Census, err error) {
+// take calls run, which returns the number of samples that are left without another copy, and describes the outcome.
+func (c *census) take(ctx context.Context, run func(context.Context) (single int, err error)) (result Census, err error) {
 	err = c.inspect(func(t *sampleTx) error {
 		c.stat = t.stat
 		c.sampleHash = t.index.SampleHash
@@ -107,7 +98,7 @@ func (c *census) take(ctx context.Context) (result Census, err error) {
 		return Census{}, err
 	}
 
-	result.Single, err = c.run(ctx)
+	result.Single, err = run(ctx)
 	result.Placed = c.placed
 	for _, failure := range c.failures {
 		if !errors.Is(failure, transfers.ErrNotReplicating) {
@@ -130,59 +121,36 @@ func (c *census) inspect(f func(*sampleTx) error) error {
 	return c.s.inspect("look for other copies", c.now, f)
 }
 
-// run returns the number of samples that are left without another copy.
-func (c *census) run(ctx context.Context) (single int, err error) {
-	if c.scarce && !c.leaving { // the members are about to find the same, even those that are not full yet
+func (c *census) ensureReplicas(ctx context.Context) (single int, err error) {
+	if c.scarce { // the members are about to find the same, even those that are not full yet
 		return c.stat.Count, nil
 	}
-	settled := c.probe(ctx)
-	if c.leaving {
-		if err := c.deliverManifest(ctx); err != nil || settled {
-			return 0, err
-		}
-	}
-	c.exclude(func(member pki.ID) bool { return !c.isReliable(member) })
+	c.probe(ctx, func() bool { return false })
+	c.exclude(c.failed)
+	c.exclude(c.isScarce)
 	if len(c.members) == 0 {
 		return c.stat.Count, nil
 	}
-	reliable := c.members
 
-	pending, err := c.compareRanges(ctx)
+	pending, err := c.findCopies(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if pending, err = c.search(ctx, pending); err != nil {
-		return 0, err
-	}
+	pending = c.place(ctx, pending, transfers.Offer{})
 
-	// Each round places the samples, or finds a member that accepts no more.
-	for len(pending) > 0 && len(c.members) > 0 && c.err == nil {
-		pending = c.round(pending, func(prefix uint64) pki.ID { return c.best(prefix, 0) },
-			func(member pki.ID, prefixes []uint64) []uint64 { return c.offer(ctx, member, prefixes) })
-		c.exclude(func(member pki.ID) bool { return c.refusing[member] })
-	}
-
-	turnedScarce := func(member pki.ID) bool { return !c.leaving && c.receipt(member).Scarce }
-	if slices.ContainsFunc(reliable, turnedScarce) {
+	if slices.ContainsFunc(c.members, c.isScarce) { // it has become so meanwhile
 		return c.stat.Count, c.err
 	}
 	return len(pending), c.err
 }
 
-// isReliable reports whether a member's copies count. If space is scarce, a member can drop one that only this node
-// still has, unless it knows that this node is leaving.
-func (c *census) isReliable(member pki.ID) bool {
-	return !c.failed(member) && (c.leaving || !c.receipt(member).Scarce)
-}
+// isScarce reports whether a member can drop a sample that only this node still has, unless this node is leaving.
+func (c *census) isScarce(member pki.ID) bool { return c.receipt(member).Scarce }
 
-// probe sends an offer without questions to every member. It reports whether this node is leaving and one of them holds the same
-// samples. That settles everything, so it does not wait for the others then.
-func (c *census) probe(ctx context.Context) (settled bool) {
+// probe sends an offer without questions to every member. It stops waiting for their answers once enough returns true.
+func (c *census) probe(ctx context.Context, enough func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	holdsTheSame := func(member pki.ID) bool {
-		return c.leaving && !c.failed(member) && c.receipt(member).SampleHash == c.sampleHash
-	}
 
 	everyone := map[pki.ID][]uint64{}
 	for _, member := range c.members {
@@ -190,32 +158,33 @@ func (c *census) probe(ctx context.Context) (settled bool) {
 	}
 	c.visitAll(everyone, func(member pki.ID, _ []uint64) []uint64 {
 		c.send(ctx, member, transfers.Offer{Absent: c.absent})
-		if holdsTheSame(member) {
+		if enough() {
 			cancel()
 		}
 		return nil
 	})
-	return slices.ContainsFunc(c.members, holdsTheSame)
 }
 
-// deliverManifest gives this node's manifest to one member, unless one is known to have it. It may hold a deletion, which
-// no sample would carry along.
-func (c *census) deliverManifest(ctx context.Context) error {
-	var items [][]byte
-	err := c.inspect(func(t *sampleTx) error {
-		agrees := func(member pki.ID) bool { return c.receipt(member).ManifestHash == t.index.ManifestHash }
-		isOrigin := t.bucket(bucketManifests).Get(t.index.Owner[:]) != nil
-		if isOrigin && !slices.ContainsFunc(c.members, agrees) {
-			items = t.describe(map[pki.ID]bool{t.index.Owner: true}, map[pki.ID]bool{})
-		}
-		return nil
-	})
-	for _, member := range c.members {
-		if len(c.deliver(ctx, member, items)) == 0 {
-			break
+// candidate returns the member that has a given rank in a sample's range among those whose copy would count, or the zero
+// ID.
+func (c *census) candidate(prefix uint64, rank int) pki.ID {
+	for better := range rank + 1 {
+		if c.skipped.has(prefix, c.best(prefix, better)) {
+			return c.best(prefix, rank+1)
 		}
 	}
-	return err
+	return c.best(prefix, rank)
+}
+
+// findCopies returns the samples of which it has found no other copy.
+func (c *census) findCopies(ctx context.Context) (pending []uint64, err error) {
+	if pending, err = c.compareRanges(ctx); err != nil {
+		return nil, err
+	}
+	for rank := range searchDepth {
+		pending = c.round(pending, func(prefix uint64) pki.ID { return c.candidate(prefix, rank) }, c.askAboutSamples(ctx))
+	}
+	return c.askOrigins(ctx, pending)
 }
 
 // compareRanges returns the samples in the ranges that their best member does not hold exactly like this store.
@@ -233,7 +202,18 @@ func (c *census) compareRanges(ctx context.Context) (pending []uint64, err error
 		return nil, err
 	}
 
-	differing := c.round(names, func(name uint64) pki.ID { return c.best(name, 0) }, c.lacks(ctx, aboutRanges))
+	assign := func(name uint64) pki.ID {
+		if c.skipped.varyIn(rangeOf(name)) { // no one member's copies would all count
+			return pki.ID{}
+		}
+		return c.candidate(name, 0)
+	}
+	differing := c.round(names, assign, func(member pki.ID, names []uint64) []uint64 {
+		held, rest := c.ask(ctx, member, names, aboutRanges)
+		c.found.addRanges(member, held)
+		return rest
+	})
+
 	err = c.inspect(func(t *sampleTx) error {
 		for _, name := range differing {
 			t.s.steps.Add(1) // keeps the heartbeats going
@@ -244,20 +224,17 @@ func (c *census) compareRanges(ctx context.Context) (pending []uint64, err error
 	return pending, err
 }
 
-// lacks returns a visit that leaves pending what the member does not hold.
-func (c *census) lacks(ctx context.Context, about func([]uint64) transfers.Offer) visit {
-	return func(member pki.ID, values []uint64) []uint64 {
-		_, rest := c.ask(ctx, member, values, about)
+// askAboutSamples returns a visit that leaves pending the samples that the member does not hold.
+func (c *census) askAboutSamples(ctx context.Context) visit {
+	return func(member pki.ID, prefixes []uint64) []uint64 {
+		held, rest := c.ask(ctx, member, prefixes, aboutSamples)
+		c.found.addSamples(member, held)
 		return rest
 	}
 }
 
-// search returns the samples that neither the best members of their ranges nor their origins hold.
-func (c *census) search(ctx context.Context, pending []uint64) ([]uint64, error) {
-	for rank := range searchDepth {
-		pending = c.round(pending, func(prefix uint64) pki.ID { return c.best(prefix, rank) }, c.lacks(ctx, aboutSamples))
-	}
-
+// askOrigins returns the samples that their origins do not hold.
+func (c *census) askOrigins(ctx context.Context, pending []uint64) ([]uint64, error) {
 	byOrigin := map[pki.ID][]uint64{}
 	err := c.inspect(func(t *sampleTx) error {
 		for _, prefix := range pending {
@@ -267,95 +244,12 @@ func (c *census) search(ctx context.Context, pending []uint64) ([]uint64, error)
 				continue
 			}
 			l, _ := t.label(key)
-			if !slices.Contains(c.members, l.origin) {
+			if !slices.Contains(c.members, l.origin) || c.skipped.has(prefix, l.origin) {
 				l.origin = pki.ID{}
 			}
 			byOrigin[l.origin] = append(byOrigin[l.origin], prefix)
 		}
 		return nil
 	})
-	return c.visitAll(byOrigin, c.lacks(ctx, aboutSamples)), err
-}
-
-// offer sends samples to a member until it refuses one, and returns those that it may lack.
-func (c *census) offer(ctx context.Context, member pki.ID, prefixes []uint64) (remaining []uint64) {
-	chunkSize := min(offerSamples, offerBytes/max(1, c.stat.Dimension*valueSize))
-	described := map[pki.ID]bool{}
-	for len(prefixes) > 0 {
-		chunk := prefixes[:min(len(prefixes), chunkSize)]
-		prefixes = prefixes[len(chunk):]
-		_, lacking := c.ask(ctx, member, chunk, aboutSamples)
-
-		var items [][]byte
-		err := c.inspect(func(t *sampleTx) error {
-			samples, origins := t.itemsOf(&lacking)
-			if c.receipt(member).ManifestHash != t.index.ManifestHash {
-				items = t.describe(origins, described)
-			}
-			items = append(items, samples...)
-			return nil
-		})
-		unsent := len(lacking)
-		if err == nil {
-			unsent = min(unsent, len(c.deliver(ctx, member, items)))
-		}
-
-		c.offerMu.Lock()
-		c.placed += len(lacking) - unsent
-		c.err = errors.Join(c.err, err)
-		c.refusing[member] = unsent > 0
-		c.offerMu.Unlock()
-		if unsent > 0 {
-			return slices.Concat(lacking[len(lacking)-unsent:], prefixes)
-		}
-	}
-	return nil
-}
-
-// deliver sends items to a member in batches, and returns them from the first batch on that it did not accept.
-func (c *census) deliver(ctx context.Context, member pki.ID, items [][]byte) (refused [][]byte) {
-	for len(items) > 0 {
-		n, space := 1, c.sender.BatchSize()-len(items[0])
-		for ; n < len(items) && len(items[n])+transfers.ItemFrame <= space; n++ {
-			space -= len(items[n]) + transfers.ItemFrame
-		}
-		if r, _ := c.send(ctx, member, transfers.Offer{Items: items[:n]}); !r.Accepted {
-			break
-		}
-		items = items[n:]
-	}
-	return items
-}
-
-// itemsOf returns the item of each sample, and their origins. It removes the prefixes of the samples that are gone.
-func (t *sampleTx) itemsOf(prefixes *[]uint64) (items [][]byte, origins map[pki.ID]bool) {
-	origins = map[pki.ID]bool{}
-	*prefixes = slices.DeleteFunc(*prefixes, func(prefix uint64) (gone bool) {
-		key, value := t.find(prefix)
-		if key == nil {
-			return true
-		}
-		e := entry{key: key, version: t.version(key) | 1, values: value[8:]} // samples have odd versions
-		if e.label, e.labeled = t.label(key); e.labeled {
-			origins[e.label.origin] = true
-		}
-		items = append(items, e.encode())
-		return false
-	})
-	return items, origins
-}
-
-// describe returns the manifests and column names of the origins that are not described yet, and adds them to those.
-func (t *sampleTx) describe(origins, described map[pki.ID]bool) (items [][]byte) {
-	for origin := range origins {
-		if described[origin] {
-			continue
-		}
-		described[origin] = true
-		items = append(items, append([]byte{itemManifest}, t.bucket(bucketManifests).Get(origin[:])...))
-		if names, ok := t.namesOf(origin); ok {
-			items = append(items, names.item())
-		}
-	}
-	return items
+	return c.visitAll(byOrigin, c.askAboutSamples(ctx)), err
 }

@@ -34,7 +34,11 @@ func (c directSender) Send(ctx context.Context, to pki.ID, o transfers.Offer) (t
 	if err != nil || len(o.Items) == 0 {
 		return r, err
 	}
-	if _, err := n.FindSpares(ctx, sampleTime, directSender{c.nw, n}, excess); err != nil {
+	findSpares := n.FindSpares
+	if o.LastResort {
+		findSpares = n.FindAnySpares
+	}
+	if _, err := findSpares(ctx, sampleTime, directSender{c.nw, n}, excess); err != nil {
 		return r, err
 	}
 	r.Accepted, _, err = n.Keep(sampleTime, o)
@@ -56,11 +60,13 @@ func (nw *shareNetwork) takeCensus(n *sharer) Census {
 
 // leave stops a store gracefully, and returns how many last copies it keeps. The others learn of that only from its
 // offers, until the next announcement.
-func (nw *shareNetwork) leave(n *sharer) (lastCopies int) {
+func (nw *shareNetwork) leave(n *sharer) (lastCopies int) { return nw.handOver(n).Single }
+
+func (nw *shareNetwork) handOver(n *sharer) Census {
 	nw.running = slices.DeleteFunc(nw.running, func(other *sharer) bool { return other == n })
-	lastCopies = testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n))).Single
+	census := testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n), true))
 	nw.absent = append(nw.absent, n.id)
-	return lastCopies
+	return census
 }
 
 // A turnover checks the copies of every sample after each step in a network that fills a quarter of its space.
@@ -68,13 +74,19 @@ type turnover struct {
 	*shareNetwork
 	counted map[int]int // the copies of each sample after the last step
 
-	replicated bool // every census has succeeded since the last stop
+	replicated bool // every census has succeeded since the last crash or incomplete handover
 }
 
-// step runs an operation, and fails the test if that takes a sample below floor copies, or brings one back.
+// step runs an operation, and checks its effect.
 func (m *turnover) step(what string, floor int, operation func()) {
 	m.t.Helper()
 	operation()
+	m.check(what, floor)
+}
+
+// check fails the test if a sample has fallen below floor copies since the last check, or has come back.
+func (m *turnover) check(what string, floor int) {
+	m.t.Helper()
 	after := m.copies()
 	for sample, before := range m.counted {
 		if after[sample] < min(before, floor) {
@@ -87,8 +99,8 @@ func (m *turnover) step(what string, floor int, operation func()) {
 	m.counted = after
 }
 
-// floor returns the number of copies below which moving shares takes no sample. In partial views, a store misses stops, so
-// the second copy is safe only from a census to the next stop.
+// floor returns the number of copies below which only a crash takes a sample. In partial views, a store misses crashes, so
+// the second copy is safe only from the next census on.
 func (m *turnover) floor() int {
 	if m.hidden > 0 && !m.replicated {
 		return 1
@@ -126,17 +138,19 @@ func (m *turnover) awaitReplicated() bool {
 
 // replace replaces a random member with an empty one. It crashes only while every sample has two copies.
 func (m *turnover) replace() {
-	if m.random.IntN(4) == 0 && m.awaitReplicated() {
+	if m.random.IntN(4) == 0 && (m.replicated || m.awaitReplicated()) {
 		m.moveShares(m.random.IntN(10))
 		m.step("a crash", 1, func() { m.kill(m.pick()) })
 		m.replicated = false
 	} else {
-		m.replicated = false
-		m.step("a graceful stop", 1, func() {
-			if n := m.leave(m.pick()); n > 0 {
-				m.t.Fatalf("a store could not hand over %d samples", n)
-			}
-		})
+		census := m.handOver(m.pick())
+		if census.Single > 0 {
+			m.t.Fatalf("a store could not hand over %d samples", census.Single)
+		}
+		if m.hidden > 0 && census.Double > 0 { // the few members in its view had no space
+			m.replicated = false
+		}
+		m.check("a graceful stop", m.floor())
 		m.moveShares(m.random.IntN(2) * 5) // before the others have heard of it
 	}
 
@@ -147,7 +161,7 @@ func (m *turnover) replace() {
 }
 
 // Members are replaced at several rates, by graceful stops, evictions and crashes. No sample is ever lost, even if each
-// store sees only two thirds of the others, and no transfer or census takes one below the floor.
+// store sees only two thirds of the others, and only a crash takes one below the floor.
 func TestTurnoverLosesNothing(t *testing.T) {
 	const size, capacity, replacements = 7, 80, 10
 	for seed := range byte(modelHistories()) {
@@ -162,6 +176,7 @@ func TestTurnoverLosesNothing(t *testing.T) {
 				m.join(capacity / 4)
 			}
 			m.counted = m.copies()
+			m.awaitReplicated()
 
 			for range replacements {
 				m.moveShares([]int{0, 3, 30}[m.random.IntN(3)])
@@ -175,31 +190,44 @@ func TestTurnoverLosesNothing(t *testing.T) {
 	}
 }
 
-// In a partial view, a store that has told a member that it holds samples needs new confirmations to drop them.
+// In a partial view, a store that has told a member that it holds samples needs new confirmations to drop them, whether the
+// member has asked in an offer or in a pull.
 func TestConfirmingDiscardsConfirmations(t *testing.T) {
 	nw := newShareNetwork(t, 16, 100)
 	for range 5 {
 		nw.join(30)
 	}
-	nw.settle()
 	n := nw.running[0]
-	var everyRange transfers.Offer
-	for keyRange := range uint64(numRanges) {
-		everyRange.Ranges = append(everyRange.Ranges, rangeName(keyRange, 0))
+	inOffer := func() {
+		var everyRange transfers.Offer
+		for keyRange := range uint64(numRanges) {
+			everyRange.Ranges = append(everyRange.Ranges, rangeName(keyRange, 0))
+		}
+		testutil.Must(directSender{nw, nw.running[1]}.Send(t.Context(), n.id, everyRange))
+	}
+	inPull := func() {
+		everySample := request{kind: requestConfirm, only: new(allRanges())}
+		for _, prefixes := range n.share.confirmations.byRange {
+			for prefix := range prefixes {
+				everySample.names = append(everySample.names, everySample.name(prefix, 0))
+			}
+		}
+		testutil.Must(n.Answer(sampleTime, everySample.encode(), 16<<10))
 	}
 
-	for _, partial := range []bool{false, true} {
-		members := nw.membersFor(n)
-		members.Partial = partial
-		testutil.NoError(t, n.SetMembers(sampleTime, members))
-		testutil.Must(directSender{nw, nw.running[1]}.Send(t.Context(), n.id, everyRange))
-		if confirmed := n.confirmed(); (confirmed == 0) != partial {
-			t.Errorf("with a partial view %t, %d samples are still confirmed", partial, confirmed)
+	for name, ask := range map[string]func(){"offer": inOffer, "pull": inPull} {
+		for _, partial := range []bool{false, true} {
+			members := nw.membersFor(n)
+			members.Partial = partial
+			testutil.NoError(t, n.SetMembers(sampleTime, members))
+			nw.settle()
+			before := n.confirmed()
+
+			ask()
+			if after := n.confirmed(); before == 0 || (after == 0) != partial {
+				t.Errorf("%s with a partial view %t: %d of %d samples are still confirmed", name, partial, after, before)
+			}
 		}
-	}
-	nw.settle()
-	if n.confirmed() == 0 {
-		t.Error("the store has not asked again")
 	}
 }
 
@@ -364,7 +392,7 @@ func TestOffersAreChecked(t *testing.T) {
 	}
 	purge := append([]byte{itemManifest}, manifest.Purge(origin.id, uint64(sampleTime.Add(time.Hour).UnixMicro())).Encoded...)
 	for _, item := range [][]byte{purge, itemFor(1, -1)} {
-		if accepted, _, err := n.Keep(sampleTime, transfers.Offer{Items: [][]byte{item}, Leaving: true}); accepted || err != nil {
+		if accepted, _, err := n.Keep(sampleTime, transfers.Offer{Items: [][]byte{item}, Leaving: true, LastResort: true}); accepted || err != nil {
 			t.Errorf("the item %x: got %t and %v, want a refusal", item, accepted, err)
 		}
 	}
@@ -372,7 +400,7 @@ func TestOffersAreChecked(t *testing.T) {
 		t.Error("an offer has changed the samples")
 	}
 
-	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentSender{}, Targets{Asked: []pki.ID{origin.id}}))
+	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentSender{}, Targets{Asked: []pki.ID{origin.id}}, true))
 	if census.Single != 20 || census.Failed != 1 {
 		t.Errorf("got %+v, want 20 single copies and a member that has failed", census)
 	}

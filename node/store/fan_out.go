@@ -46,7 +46,7 @@ func newFanOut(sender Sender, members []pki.ID) *fanOut {
 	}
 }
 
-// best returns the member that has a given rank in a sample's range, or the zero ID. The rank is below searchDepth.
+// best returns the member that has a given rank in a sample's range, or the zero ID if that is not among the best.
 func (f *fanOut) best(prefix uint64, rank int) pki.ID {
 	keyRange := rangeOf(prefix)
 	ranked, ok := f.ranked[keyRange]
@@ -65,9 +65,12 @@ func (f *fanOut) best(prefix uint64, rank int) pki.ID {
 
 // exclude removes the members that match, so that others move up in rank.
 func (f *fanOut) exclude(matches func(pki.ID) bool) {
-	remaining := slices.DeleteFunc(slices.Clone(f.members), matches)
-	if len(remaining) < len(f.members) {
-		f.members = remaining
+	f.setMembers(slices.DeleteFunc(slices.Clone(f.members), matches))
+}
+
+func (f *fanOut) setMembers(members []pki.ID) {
+	if !slices.Equal(members, f.members) {
+		f.members = members
 		clear(f.ranked)
 	}
 }
@@ -76,6 +79,14 @@ func (f *fanOut) failed(member pki.ID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.failures[member] != nil
+}
+
+// answered reports whether a member has answered every offer so far, and at least one.
+func (f *fanOut) answered(member pki.ID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, ok := f.receipts[member]
+	return ok && f.failures[member] == nil
 }
 
 func (f *fanOut) receipt(member pki.ID) transfers.Receipt {

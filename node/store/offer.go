@@ -39,9 +39,8 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 			key, _ := t.find(prefix)
 			r.Held[len(o.Ranges)+i] = key != nil
 		}
-
-		if s.share.partialView {
-			s.share.discardConfirmations(o)
+		for _, value := range slices.Concat(o.Ranges, o.Samples) {
+			s.share.promise(rangeOf(value))
 		}
 
 		r.Scarce = t.dropsSecondCopies()
@@ -66,19 +65,6 @@ func (s *Samples) acceptProbe(from pki.ID, o transfers.Offer) {
 	}
 }
 
-// discardConfirmations forgets the confirmations in the ranges that an offer asks about, so that the store asks for them again before it
-// drops a sample that the sender relies on. In a partial view, they can outlive the copies: a witness may have dropped its
-// own, relying on members that have stopped unnoticed.
-func (sh *share) discardConfirmations(o transfers.Offer) {
-	for _, value := range slices.Concat(o.Ranges, o.Samples) {
-		keyRange := rangeOf(value)
-		if sh.confirmations.byRange[keyRange] != nil {
-			delete(sh.confirmations.byRange, keyRange)
-			sh.changes.gain(keyRange)
-		}
-	}
-}
-
 func isSampleItem(item []byte) bool {
 	return len(item) > 0 && (item[0] == itemSample || item[0] == itemLabeled)
 }
@@ -88,7 +74,7 @@ func isOfferItem(item []byte) bool {
 }
 
 // Keep stores the items of an offer, and returns the value of [transfers.Receipt.Accepted]. A full store accepts them outside its
-// share too, in place of spare samples. For a member that is leaving, that can be a second copy, because the offered one
+// share too, in place of spare samples. As a last resort, that can be a second copy, because the offered one
 // is the last. If any item is malformed, Keep stores nothing and returns ErrItems.
 func (s *Samples) Keep(now time.Time, o transfers.Offer) (accepted bool, took Accepted, err error) {
 	if slices.ContainsFunc(o.Items, func(item []byte) bool { return !isOfferItem(item) }) {
@@ -100,8 +86,10 @@ func (s *Samples) Keep(now time.Time, o transfers.Offer) (accepted bool, took Ac
 	}
 
 	witnesses := safeWitnesses
-	if o.Leaving {
+	if o.LastResort {
 		witnesses = minWitnesses
+	}
+	if o.Leaving {
 		defer s.OutdateCensus()
 	}
 	const what = "store offered data"

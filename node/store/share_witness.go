@@ -91,6 +91,16 @@ func (c *confirmations) revoke() {
 	c.revoked.Add(1)
 }
 
+// promise records that the store has told a member about the samples that it holds in a range. In a partial view, it
+// then needs new confirmations to drop them. The old ones can outlive the copies, because a witness may have dropped its
+// own for members that have stopped unnoticed. Newer ones cannot lead back to the member that relies on this store.
+func (sh *share) promise(keyRange uint64) {
+	if sh.partialView && sh.confirmations.byRange[keyRange] != nil {
+		delete(sh.confirmations.byRange, keyRange)
+		sh.changes.gain(keyRange)
+	}
+}
+
 // Revocations returns how often the store has forgotten all confirmations. It does not block.
 func (s *Samples) Revocations() uint64 { return s.share.confirmations.revoked.Load() }
 

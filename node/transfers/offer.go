@@ -14,8 +14,10 @@ type Offer struct {
 	Ranges  []uint64 // the number and the hash of each range of keys
 	Samples []uint64 // key prefixes
 	Items   [][]byte // samples to keep, and the manifests and column names of their origins
-	Leaving bool     // the sender is stopping
 	Absent  []uint64 // the ID prefixes of the members that may have stopped
+
+	Leaving    bool // the sender is stopping
+	LastResort bool // Items are last copies, for which no member has found space without dropping second ones
 }
 
 // IsProbe reports whether the offer has neither questions nor items, like the first one of a census.

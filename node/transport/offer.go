@@ -30,7 +30,8 @@ func (s *GossipService) Offer(ctx context.Context, pb *gossippb.OfferRequest) (*
 	}
 
 	o := transfers.Offer{
-		Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Leaving: pb.GetLeaving(), Absent: pb.GetAbsent(),
+		Ranges: pb.GetBuckets(), Samples: pb.GetSamples(), Items: pb.GetItems(), Absent: pb.GetAbsent(),
+		Leaving: pb.GetLeaving(), LastResort: pb.GetLastResort(),
 	}
 	r, err := s.Keeper.Keep(ctx, member.ID, o)
 	switch {
@@ -53,7 +54,9 @@ func SendOffer(ctx context.Context, conn grpc.ClientConnInterface, o transfers.O
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	request := &gossippb.OfferRequest{Buckets: o.Ranges, Samples: o.Samples, Items: o.Items, Leaving: o.Leaving, Absent: o.Absent}
+	request := &gossippb.OfferRequest{
+		Buckets: o.Ranges, Samples: o.Samples, Items: o.Items, Absent: o.Absent, Leaving: o.Leaving, LastResort: o.LastResort,
+	}
 	pb, err := gossippb.NewGossipClient(conn).Offer(ctx, request, ownCodec, grpc.MaxCallRecvMsgSize(MaxMessage))
 	switch code := status.Code(err); {
 	case code == codes.FailedPrecondition:

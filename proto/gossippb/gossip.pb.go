@@ -3697,7 +3697,9 @@ type OfferRequest struct {
 	// Set if the caller is stopping.
 	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// The first 8 bytes of the IDs of the members that the caller cannot reach, or knows to have stopped.
-	Absent        []uint64 `protobuf:"fixed64,5,rep,packed,name=absent,proto3" json:"absent,omitempty"`
+	Absent []uint64 `protobuf:"fixed64,5,rep,packed,name=absent,proto3" json:"absent,omitempty"`
+	// Set if the items are last copies, for which no member has found space without dropping second ones.
+	LastResort    bool `protobuf:"varint,6,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3765,6 +3767,13 @@ func (x *OfferRequest) GetAbsent() []uint64 {
 		return x.Absent
 	}
 	return nil
+}
+
+func (x *OfferRequest) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
+	}
+	return false
 }
 
 type OfferResponse struct {
@@ -5378,13 +5387,15 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\baccepted\x18\x03 \x01(\bR\baccepted\"<\n" +
 	"\x10TransferResponse\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\fR\x05items\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\x8a\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xab\x01\n" +
 	"\fOfferRequest\x12\x18\n" +
 	"\abuckets\x18\x01 \x03(\x06R\abuckets\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x06R\asamples\x12\x14\n" +
 	"\x05items\x18\x03 \x03(\fR\x05items\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x16\n" +
-	"\x06absent\x18\x05 \x03(\x06R\x06absent\"\x96\x01\n" +
+	"\x06absent\x18\x05 \x03(\x06R\x06absent\x12\x1f\n" +
+	"\vlast_resort\x18\x06 \x01(\bR\n" +
+	"lastResort\"\x96\x01\n" +
 	"\rOfferResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x03(\bR\x04held\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x16\n" +

@@ -16,6 +16,9 @@ import (
 // that fails asks about every replica, and every member may cause one.
 const crowdedRest = 10 * time.Second
 
+// inventoryTime is how long a member that is stopping has to wait for an origin that does not answer.
+const inventoryTime = time.Second
+
 // A keeper lets one offer at a time store its samples, because each needs the spare samples that it has found.
 type keeper struct {
 	asking sync.Map // the IDs of the members whose questions are being answered
@@ -23,6 +26,7 @@ type keeper struct {
 	turn         chan struct{} // holds a value during a turn, which guards the following fields
 	crowdedUntil time.Time
 	crowdedAt    uint64 // the store's count of revocations when the search failed
+	refreshedAt  uint64 // and when it last forgot its witnesses for a last resort
 }
 
 func newKeeper() *keeper { return &keeper{turn: make(chan struct{}, 1)} }
@@ -97,23 +101,53 @@ func (r *Replicator) awaitTurn(ctx context.Context, size int) (end func(), err e
 
 // storeOffer stores the items of an offer, of which excess samples need the space of others.
 func (r *Replicator) storeOffer(ctx context.Context, o transfers.Offer, excess int) (accepted bool, err error) {
-	samples := r.Dir.Samples()
-	crowded := time.Now().Before(r.keeper.crowdedUntil) && r.keeper.crowdedAt == samples.Revocations()
-	if excess > 0 && !crowded {
-		// Half of the time is left for the turn and the disk.
-		ctx, cancel := context.WithTimeout(ctx, transport.KeepTime/2)
-		defer cancel()
-		found, err := samples.FindSpares(ctx, time.Now(), r.newSender(true), excess)
-		if err != nil {
-			return false, err
-		}
-		if found < excess {
-			r.keeper.crowdedUntil = time.Now().Add(crowdedRest)
-			r.keeper.crowdedAt = samples.Revocations()
-		}
+	// Half of the time is left for the turn and the disk.
+	ctx, cancel := context.WithTimeout(ctx, transport.KeepTime/2)
+	defer cancel()
+	switch {
+	case excess == 0:
+	case o.LastResort:
+		err = r.findSecondCopies(ctx, excess)
+	default:
+		err = r.findThirdCopies(ctx, excess)
+	}
+	if err != nil {
+		return false, err
 	}
 
-	accepted, took, err := samples.Keep(time.Now(), o)
+	accepted, took, err := r.Dir.Samples().Keep(time.Now(), o)
 	r.logAccepted(took)
 	return accepted, err
+}
+
+// findThirdCopies looks for n replicas with two witnesses, unless that has just failed.
+func (r *Replicator) findThirdCopies(ctx context.Context, n int) error {
+	samples := r.Dir.Samples()
+	crowded := time.Now().Before(r.keeper.crowdedUntil) && r.keeper.crowdedAt == samples.Revocations()
+	if crowded {
+		return nil
+	}
+
+	found, err := samples.FindSpares(ctx, time.Now(), r.newSender(true), n)
+	if err == nil && found < n {
+		r.keeper.crowdedUntil = time.Now().Add(crowdedRest)
+		r.keeper.crowdedAt = samples.Revocations()
+	}
+	return err
+}
+
+// findSecondCopies looks for n replicas with one witness. That witness may have crashed unnoticed, so only those count that
+// have answered since the stop began, which has revoked the confirmations but not the inventories.
+func (r *Replicator) findSecondCopies(ctx context.Context, n int) error {
+	samples := r.Dir.Samples()
+	if r.keeper.refreshedAt != samples.Revocations() {
+		samples.ForgetWitnesses()
+		r.keeper.refreshedAt = samples.Revocations()
+
+		briefly, cancel := context.WithTimeout(ctx, inventoryTime)
+		defer cancel()
+		r.fetchInventories(briefly)
+	}
+	_, err := samples.FindAnySpares(ctx, time.Now(), r.newSender(true), n)
+	return err
 }

@@ -45,7 +45,8 @@ func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (last
 	// Within capacity, the active peers hold everything, and the node is connected to them already.
 	onlyActive := !r.overCapacity.Load()
 	sender := r.newSender(true)
-	presumedToHoldAll := func(h gossip.SampleHolder) bool { return h.Reachable && !h.Offers && hash != 0 && h.DataHash == hash }
+	reportsTheSame := func(h gossip.SampleHolder) bool { return h.Reachable && hash != 0 && h.DataHash == hash }
+	presumedToHoldAll := func(h gossip.SampleHolder) bool { return reportsTheSame(h) && !h.Offers }
 	fruitless := 0
 	for {
 		known, isServer := r.knownHolders(ctx)
@@ -54,10 +55,16 @@ func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (last
 		}
 
 		included := lists.Filter(known.holders, func(h gossip.SampleHolder) bool { return h.Active || !h.Reachable || !onlyActive })
-		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), sender, targetsOf(included))
+		// If two members report the same samples, the stop does not wait for the slower one to confirm that.
+		twice := lists.Count(included, reportsTheSame) < 2
+		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), sender, targetsOf(included), twice)
 		if err != nil {
 			r.Log.Error("failed to hand over samples", "error", err)
 			return count, false
+		}
+		if census.Double > 0 {
+			r.Log.Warn("stopping with samples that may have only one copy on the running members", "samples", census.Double,
+				"hint", "run g2g wait --for replicated on the other members before you remove this node's data directory")
 		}
 		// If the time ends during a census, that says less than the previous one.
 		count = min(count, census.Single)
