@@ -15,7 +15,7 @@ import (
 // minHandOverTime lets a node find out whether its samples have other copies, however short stop.timeout is.
 const minHandOverTime = time.Second
 
-// drain waits up to stop.timeout for application calls to end, and meanwhile hands over the last copies of samples. It
+// drain waits up to stop.timeout for application calls to end, and meanwhile hands over the samples. It
 // records what it cuts or keeps in n.losses. It stops the forwards last, because the handler of a member's call may
 // use them. It returns an error if the timeout may cut off data on a connection that the program had already closed, since
 // the program has no other way to learn of that loss.
@@ -40,7 +40,10 @@ func (n *Node) drain() error {
 	handover.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), max(timeout, minHandOverTime))
 		defer cancel()
-		lost.LastCopies, lost.Unshared = n.replicator.HandOver(ctx)
+		kept := n.replicator.HandOver(ctx)
+		lost.LastCopies = kept.LastCopies
+		lost.Unreplicated = kept.Unreplicated
+		lost.Unshared = kept.Unshared
 	})
 	if n.relays.IsOnlyRelay(ctx) { // this node too reaches such an edge only through its own port
 		handover.Wait()

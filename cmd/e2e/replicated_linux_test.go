@@ -156,7 +156,12 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 	clitest.WantContains(t, messages, "each sample of this node has another copy")
 
 	sites[0].leave()
-	sites[1].leave()
+	_, messages, code := sites[1].tryLine("leave")
+	sites[1].kill() // collects the process
+	if code != cli.ExitDone {
+		t.Errorf("g2g leave exited with status %d, want 0", code)
+	}
+	clitest.WantContains(t, messages, "may be on only one running member")
 	rows := map[string]bool{}
 	for _, s := range sites[2:] {
 		for row := range strings.FieldsSeq(s.run("data", "export")) {
@@ -167,8 +172,8 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 		t.Errorf("%d samples are left, want %d", len(rows), len(sites)*loads)
 	}
 
-	_, messages, code := sites[2].tryLine("leave")
-	sites[2].kill() // collects the process
+	_, messages, code = sites[2].tryLine("leave")
+	sites[2].kill()
 	if code != cli.ExitUnreachable {
 		t.Errorf("g2g leave exited with status %d, want %d", code, cli.ExitUnreachable)
 	}

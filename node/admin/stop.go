@@ -12,6 +12,7 @@ func (s *service) WatchStop(_ *adminpb.WatchStopRequest, stream adminpb.Admin_Wa
 	}
 	return stream.Send(&adminpb.StopReport{
 		TimeoutMs: millis(lost.Timeout), Calls: count(lost.Calls), Unconfirmed: count(lost.Unconfirmed), Relayed: count(lost.Relayed),
-		Absent: count(lost.Absent), Paused: count(lost.Paused), LastCopies: count(lost.LastCopies), Unshared: count(lost.Unshared),
+		Absent: count(lost.Absent), Paused: count(lost.Paused),
+		LastCopies: count(lost.LastCopies), Unreplicated: count(lost.Unreplicated), Unshared: count(lost.Unshared),
 	})
 }

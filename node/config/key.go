@@ -217,7 +217,7 @@ var table = []Key{
 			"node's own services as well as calls that it proxies for route and forward rules. Forwards also " +
 			"accept new calls during this time, as long as local programs keep using them. Keep the timeout " +
 			"shorter than your process manager's grace period, which is 30s in the generated systemd unit and in " +
-			"Kubernetes. It also limits how long a stopping node hands over the last copies of samples, and how long " +
+			"Kubernetes. It also limits how long a stopping node hands over its samples, and how long " +
 			"g2g restart waits for the calls that cannot pause.",
 		field: func(c *Config) any { return &c.Stop.Timeout }, check: within(0, time.Hour),
 	},

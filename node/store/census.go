@@ -46,7 +46,9 @@ type Census struct {
 	Stamp  CensusStamp // from its start
 	Placed int         // samples that members have accepted
 	Single int         // samples of which no other copy is known
-	Double int         // samples for which a handover has found one other copy, but wanted two
+
+	// Unreplicated counts the samples that a handover may have left on only one of several members.
+	Unreplicated int
 
 	Answered int // members that have answered
 	Failed   int // members that have not, unless they were excused
@@ -144,7 +146,7 @@ func (c *census) ensureReplicas(ctx context.Context) (single int, err error) {
 	return len(pending), c.err
 }
 
-// isScarce reports whether a member can drop a sample that only this node still has, unless this node is leaving.
+// isScarce reports whether a member drops samples that have only one witness, which may be this node.
 func (c *census) isScarce(member pki.ID) bool { return c.receipt(member).Scarce }
 
 // probe sends an offer without questions to every member. It stops waiting for their answers once enough returns true.
@@ -182,6 +184,9 @@ func (c *census) findCopies(ctx context.Context) (pending []uint64, err error) {
 		return nil, err
 	}
 	for rank := range searchDepth {
+		if ctx.Err() != nil {
+			return pending, nil
+		}
 		pending = c.round(pending, func(prefix uint64) pki.ID { return c.candidate(prefix, rank) }, c.askAboutSamples(ctx))
 	}
 	return c.askOrigins(ctx, pending)

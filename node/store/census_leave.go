@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -14,53 +15,116 @@ import (
 // HandOver is like [Samples.TakeCensus] for a node that stops. It also relies on members that are short of space, and
 // delivers the node's latest deletion.
 //
-// With twice set, it goes on to leave two copies of each sample. The members would restore the second one too, but not
-// before a crash in the next seconds.
-func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets, twice bool) (Census, error) {
-	d := departure{census: s.newCensus(now, sender, members), copies: 1}
+// It then goes on to leave two copies of each sample. The members would restore the second one too, but not before a crash
+// in the next seconds.
+func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
+	d := departure{census: s.newCensus(now, sender, members)}
 	d.leaving = true
-	if twice {
-		d.copies = 2
-		d.found = newHolders()
-	}
+	d.found = newHolders()
 	result, err := d.take(ctx, d.run)
-	result.Double = d.double
+
+	mayReplicate := result.Answered + result.Failed
+	if mayReplicate > 1 {
+		result.Unreplicated = d.unreplicated
+	}
 	return result, err
 }
 
 // A departure holds the state of HandOver.
 type departure struct {
 	*census
-	copies int // how many it wants to leave
-	double int // see [Census.Double]
+	unreplicated int
 }
 
 func (d *departure) run(ctx context.Context) (single int, err error) {
-	d.probe(ctx, d.isSettled)
-	if err := d.deliverManifest(ctx); err != nil || d.isSettled() {
+	// A member that hangs must leave time for the others.
+	briefly, cancel := withHalfTheTime(ctx)
+	defer cancel()
+	d.probe(briefly, d.isSettled)
+
+	if err := d.deliverManifest(ctx); err != nil {
 		return 0, err
+	}
+	if d.isSettled() {
+		return 0, nil
 	}
 	d.exclude(d.failed)
 	if len(d.members) == 0 {
 		return d.stat.Count, nil
 	}
 
+	reliedOn := d.members
+	single, err = d.placeCopies(ctx)
+	for _, member := range reliedOn {
+		if d.mayHaveCrashed(ctx, member) { // it may have had the only other copy of any sample
+			return d.stat.Count, err
+		}
+	}
+	return single, err
+}
+
+// withHalfTheTime returns a context that ends halfway to the deadline of ctx, if that has one.
+func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, time.Until(deadline)/2)
+}
+
+// isSettled reports whether two members hold the same samples as this store.
+func (d *departure) isSettled() bool {
+	holdsTheSame := func(member pki.ID) bool { return d.answered(member) && d.receipt(member).SampleHash == d.sampleHash }
+	return lists.Count(d.members, holdsTheSame) >= 2
+}
+
+// mayHaveCrashed reports whether an offer to a member has failed, and it does not answer a probe either. It may only have
+// been busy or slow. One that is stopping hands its samples over in turn.
+func (d *departure) mayHaveCrashed(ctx context.Context, member pki.ID) bool {
+	err := d.failure(member)
+	if err == nil || errors.Is(err, errInterrupted) || errors.Is(err, transfers.ErrNotReplicating) {
+		return false
+	}
+	_, err = d.sender.Send(ctx, member, transfers.Offer{Leaving: true})
+	return err != nil
+}
+
+// placeCopies returns the number of samples that it could not give to any member.
+func (d *departure) placeCopies(ctx context.Context) (single int, err error) {
 	pending, err := d.findCopies(ctx)
 	if err != nil {
 		return 0, err
 	}
+
+	// A member that is short of space would search long, and then refuse.
+	all := d.members
+	d.exclude(d.isScarce)
 	pending = d.place(ctx, pending, transfers.Offer{})
-	pending = d.place(ctx, pending, transfers.Offer{LastResort: true})
-	if len(pending) > 0 || d.err != nil {
-		return len(pending), d.err
+	if len(pending) == 0 && d.err == nil {
+		return 0, d.placeSecondCopies(ctx)
 	}
-	return 0, d.placeSecondCopies(ctx)
+
+	d.setMembers(all)
+	d.unreplicated = d.stat.Count // the members may drop any of the copies that were found
+	pending = d.place(ctx, pending, transfers.Offer{LastResort: true})
+	return len(pending), d.err
 }
 
-// isSettled reports whether enough members hold the same samples as this store.
-func (d *departure) isSettled() bool {
-	holdsTheSame := func(member pki.ID) bool { return d.answered(member) && d.receipt(member).SampleHash == d.sampleHash }
-	return lists.Count(d.members, holdsTheSame) >= d.copies
+// placeSecondCopies repeats the census without the copies that it has found.
+func (d *departure) placeSecondCopies(ctx context.Context) error {
+	// The other half belongs to the calls that a relay drains only afterward.
+	ctx, cancel := withHalfTheTime(ctx)
+	defer cancel()
+
+	d.exclude(d.failed)
+	d.skipped = d.found
+	d.found = nil
+	pending, err := d.findCopies(ctx)
+	if err != nil {
+		return err
+	}
+	d.unreplicated = len(d.place(ctx, pending, transfers.Offer{}))
+	return d.err
 }
 
 // deliverManifest gives this node's manifest to one member, unless one is known to have it. It may hold a deletion, which
@@ -81,24 +145,6 @@ func (d *departure) deliverManifest(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// placeSecondCopies repeats the census without the copies that it has found, if the members can keep two.
-func (d *departure) placeSecondCopies(ctx context.Context) error {
-	d.exclude(d.failed)
-	lacksSpace := d.scarce || slices.ContainsFunc(d.members, d.isScarce)
-	if d.copies < 2 || len(d.members) < 2 || lacksSpace {
-		return nil
-	}
-
-	d.skipped = d.found
-	d.found = nil
-	pending, err := d.findCopies(ctx)
-	if err != nil {
-		return err
-	}
-	d.double = len(d.place(ctx, pending, transfers.Offer{}))
-	return d.err
 }
 
 // holders records the ID prefix of one other holder for each sample. The nil value records nothing. Its methods that add are

@@ -64,7 +64,7 @@ func (nw *shareNetwork) leave(n *sharer) (lastCopies int) { return nw.handOver(n
 
 func (nw *shareNetwork) handOver(n *sharer) Census {
 	nw.running = slices.DeleteFunc(nw.running, func(other *sharer) bool { return other == n })
-	census := testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n), true))
+	census := testutil.Must(n.HandOver(nw.t.Context(), sampleTime, directSender{nw, n}, nw.viewOf(n)))
 	nw.absent = append(nw.absent, n.id)
 	return census
 }
@@ -147,7 +147,7 @@ func (m *turnover) replace() {
 		if census.Single > 0 {
 			m.t.Fatalf("a store could not hand over %d samples", census.Single)
 		}
-		if m.hidden > 0 && census.Double > 0 { // the few members in its view had no space
+		if m.hidden > 0 && census.Unreplicated > 0 { // the few members in its view had no space
 			m.replicated = false
 		}
 		m.check("a graceful stop", m.floor())
@@ -271,6 +271,68 @@ func TestScarceSpace(t *testing.T) {
 	lastCopies := nw.leave(nw.running[0])
 	if lost := 3*loads - len(nw.copies()); lost == 0 || lastCopies < lost {
 		t.Errorf("reported %d last copies, but %d samples are gone", lastCopies, lost)
+	}
+}
+
+// A faultySender lets one member answer questions, but fails when it is sent samples.
+type faultySender struct {
+	directSender
+	victim  *sharer
+	crashes bool // the member then answers nothing more
+	crashed bool
+}
+
+func (c *faultySender) Send(ctx context.Context, to pki.ID, o transfers.Offer) (transfers.Receipt, error) {
+	if to != c.victim.id {
+		return c.directSender.Send(ctx, to, o)
+	}
+	if !c.crashed && !slices.ContainsFunc(o.Items, isSampleItem) {
+		return c.directSender.Send(ctx, to, o)
+	}
+	c.crashed = c.crashes
+	return transfers.Receipt{}, errors.New("timed out")
+}
+
+// A handover counts the copies on a member that is only too busy to accept more, but not on one that crashes meanwhile.
+func TestHandOverToAMemberThatFails(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		nw := newShareNetwork(t, 19, 200)
+		n, victim := nw.join(0), nw.join(50)
+		nw.settle()
+		nw.join(0)
+		testutil.NoError(t, nw.load(n, LoadOptions{}, series(-100, 50, 1)))
+
+		sender := &faultySender{directSender: directSender{nw, n}, victim: victim, crashes: crashes}
+		census := testutil.Must(n.HandOver(t.Context(), sampleTime, sender, nw.viewOf(n)))
+		if (census.Single > 0) != crashes {
+			t.Errorf("if the member crashes (%t), got %d single copies", crashes, census.Single)
+		}
+	}
+}
+
+// A handover leaves two copies if they fit, and otherwise says so, unless there is only one member to hold them.
+func TestHandOverReportsMissingReplicas(t *testing.T) {
+	const capacity = 100
+	for name, c := range map[string]struct {
+		others       []int // what each has loaded
+		unreplicated int
+	}{
+		"two members with space": {others: []int{0, 0}},
+		"one of two is full":     {others: []int{0, capacity}, unreplicated: 20},
+		"one member":             {others: []int{0}},
+	} {
+		nw := newShareNetwork(t, 20, capacity)
+		n := nw.join(20)
+		for _, loads := range c.others {
+			nw.join(loads)
+		}
+		census := nw.handOver(n)
+		if census.Single != 0 || census.Unreplicated != c.unreplicated {
+			t.Errorf("%s: got %+v, want no single copy and %d without a replica", name, census, c.unreplicated)
+		}
+		if len(c.others) > 1 && c.unreplicated == 0 {
+			nw.expectReplicas(name, 20)
+		}
 	}
 }
 
@@ -400,7 +462,7 @@ func TestOffersAreChecked(t *testing.T) {
 		t.Error("an offer has changed the samples")
 	}
 
-	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentSender{}, Targets{Asked: []pki.ID{origin.id}}, true))
+	census := testutil.Must(n.HandOver(t.Context(), sampleTime, silentSender{}, Targets{Asked: []pki.ID{origin.id}}))
 	if census.Single != 20 || census.Failed != 1 {
 		t.Errorf("got %+v, want 20 single copies and a member that has failed", census)
 	}

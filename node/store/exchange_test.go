@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
@@ -232,12 +233,23 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	return took.Fresh
 }
 
+// assumeHeld tells a store that some origins are running and hold all of their samples.
+func assumeHeld(t *testing.T, s *Samples, origins ...pki.ID) {
+	t.Helper()
+	running := lists.Map(origins, func(id pki.ID) Member { return Member{ID: id} })
+	testutil.NoError(t, s.SetMembers(sampleTime, Members{Running: running}))
+	for _, origin := range origins {
+		s.share.inventories.set(origin, inventory{serials: manifest.Set{{From: 0, To: math.MaxInt64}}})
+	}
+	s.share.reconsiderAll()
+}
+
 // offerSpares is like offer, but labels the samples with an origin that the store assumes to hold them. That witness is
 // enough, because no member has space for a second copy.
 func offerSpares(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	t.Helper()
 	origin := testutil.Must(pki.NewIdentity(rand.NewChaCha8([32]byte{150})))
-	testutil.NoError(t, s.SetMembers(sampleTime, Members{Running: []Member{{ID: origin.ID(), Older: true}}}))
+	assumeHeld(t, s, origin.ID())
 
 	items := [][]byte{append([]byte{itemManifest}, testutil.Must(manifest.Sign(origin, 2, manifest.SetOf([]uint64{1}))).Encoded...)}
 	for _, sample := range all {

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,9 @@ const (
 	// maxFanOut is how many members are asked at once.
 	maxFanOut = 16
 )
+
+// errInterrupted stands for the error of an offer whose caller has stopped waiting, which says nothing about the member.
+var errInterrupted = errors.New("the offer was interrupted")
 
 // A Sender carries offers to other members. It must be safe for concurrent use.
 type Sender interface {
@@ -75,11 +79,13 @@ func (f *fanOut) setMembers(members []pki.ID) {
 	}
 }
 
-func (f *fanOut) failed(member pki.ID) bool {
+func (f *fanOut) failure(member pki.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.failures[member] != nil
+	return f.failures[member]
 }
+
+func (f *fanOut) failed(member pki.ID) bool { return f.failure(member) != nil }
 
 // answered reports whether a member has answered every offer so far, and at least one.
 func (f *fanOut) answered(member pki.ID) bool {
@@ -142,6 +148,9 @@ func (f *fanOut) send(ctx context.Context, to pki.ID, o transfers.Offer) (r tran
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if err != nil && ctx.Err() != nil {
+		err = errInterrupted
+	}
 	if err != nil {
 		f.failures[to] = err
 		return transfers.Receipt{}, false
@@ -154,14 +163,15 @@ func (f *fanOut) send(ctx context.Context, to pki.ID, o transfers.Offer) (r tran
 func aboutRanges(names []uint64) transfers.Offer     { return transfers.Offer{Ranges: names} }
 func aboutSamples(prefixes []uint64) transfers.Offer { return transfers.Offer{Samples: prefixes} }
 
-// ask splits ranges or samples into those that a member holds and the rest. It sends at least one offer.
+// ask splits ranges or samples into those that a member holds and the rest.
 func (f *fanOut) ask(ctx context.Context, member pki.ID, values []uint64, about func([]uint64) transfers.Offer) (held, rest []uint64) {
-	for {
+	for len(values) > 0 {
 		batch := values[:min(len(values), f.sender.BatchSize()/8)]
 		r, ok := f.send(ctx, member, about(batch))
 		if !ok {
-			return held, append(rest, values...)
+			break
 		}
+
 		for i, value := range batch {
 			if r.Held[i] {
 				held = append(held, value)
@@ -169,10 +179,7 @@ func (f *fanOut) ask(ctx context.Context, member pki.ID, values []uint64, about 
 				rest = append(rest, value)
 			}
 		}
-
 		values = values[len(batch):]
-		if len(values) == 0 {
-			return held, rest
-		}
 	}
+	return held, append(rest, values...)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -87,11 +88,7 @@ func (m *sampleModel) running() []*modelNode {
 
 // announce tells a node that all origins hold their samples, so that a full store can drop any replica.
 func (m *sampleModel) announce(n *modelNode) {
-	var members Members
-	for _, origin := range m.nodes {
-		members.Running = append(members.Running, Member{ID: origin.id, Older: true})
-	}
-	testutil.NoError(m.t, n.dir.Samples().SetMembers(m.now, members))
+	assumeHeld(m.t, n.dir.Samples(), lists.Map(m.nodes, func(origin *modelNode) pki.ID { return origin.id })...)
 }
 
 // step advances the clock and runs one random operation on a random node.

@@ -50,7 +50,7 @@ func (all *inventories) remove(origin pki.ID) {
 func (s *Samples) InventoryPulls(now time.Time) (pulls []*Pull, err error) {
 	err = s.inspect("list origins", now, func(t *sampleTx) error {
 		for id, m := range s.share.running {
-			p := &Pull{Peer: id, Confirms: !m.Older, phase: phaseInventory}
+			p := &Pull{Peer: id, Confirms: m.Confirms, phase: phaseInventory}
 			t.updateCoverage(p)
 			if t.lacksInventory(p) {
 				pulls = append(pulls, p)

@@ -23,7 +23,7 @@ type Members struct {
 type Member struct {
 	ID       pki.ID
 	Capacity int
-	Older    bool // it cannot say which samples it holds, and is assumed to hold its own
+	Confirms bool // it says which samples it holds
 	Offers   bool // it answers an [transfers.Offer]
 }
 

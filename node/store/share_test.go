@@ -103,7 +103,7 @@ func (nw *shareNetwork) announce() {
 func (nw *shareNetwork) membersFor(n *sharer) (members Members) {
 	for _, other := range nw.running {
 		if nw.sees(n, other) {
-			members.Running = append(members.Running, Member{ID: other.id, Capacity: nw.capacity, Offers: true})
+			members.Running = append(members.Running, Member{ID: other.id, Capacity: nw.capacity, Confirms: true, Offers: true})
 			members.Sharing = append(members.Sharing, other.id)
 		}
 	}

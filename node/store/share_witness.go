@@ -118,8 +118,7 @@ func (t *sampleTx) witnesses(key []byte) witnessSet {
 	sh := &t.s.share
 	witnesses := sh.confirmations.of(binary.BigEndian.Uint64(key))
 	l, _ := t.label(key)
-	originHoldsIt := sh.inventories.byOrigin[l.origin].serials.Has(l.serial) || sh.running[l.origin].Older
-	if originHoldsIt {
+	if sh.inventories.byOrigin[l.origin].serials.Has(l.serial) {
 		return witnesses.with(l.origin)
 	}
 	return witnesses

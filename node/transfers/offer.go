@@ -8,7 +8,7 @@ const ItemFrame = 4
 // ErrNotReplicating refuses an [Offer] to a member that takes no part in the replication of samples, or is stopping.
 var ErrNotReplicating = errors.New("the member does not replicate samples")
 
-// An Offer asks a member which samples it holds, or asks it to keep some that have no other copy. See "Offer" in
+// An Offer asks a member which samples it holds, or asks it to keep some that have too few copies. See "Offer" in
 // docs/internals/protocol.md.
 type Offer struct {
 	Ranges  []uint64 // the number and the hash of each range of keys

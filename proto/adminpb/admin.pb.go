@@ -8472,6 +8472,7 @@ type StopReport struct {
 	Paused        uint32                 `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`                           // Connections that are not lost, because a restart has kept them.
 	LastCopies    uint32                 `protobuf:"varint,7,opt,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // Samples that the node could not hand over, and that may have no other copy.
 	Unshared      uint32                 `protobuf:"varint,8,opt,name=unshared,proto3" json:"unshared,omitempty"`                       // Samples that it did not try to hand over, because no other running member replicates.
+	Unreplicated  uint32                 `protobuf:"varint,9,opt,name=unreplicated,proto3" json:"unreplicated,omitempty"`               // Samples that it has handed over, but that may be on only one of several running members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8558,6 +8559,13 @@ func (x *StopReport) GetLastCopies() uint32 {
 func (x *StopReport) GetUnshared() uint32 {
 	if x != nil {
 		return x.Unshared
+	}
+	return 0
+}
+
+func (x *StopReport) GetUnreplicated() uint32 {
+	if x != nil {
+		return x.Unreplicated
 	}
 	return 0
 }
@@ -10945,7 +10953,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x12\n" +
-	"\x10WatchStopRequest\"\xea\x01\n" +
+	"\x10WatchStopRequest\"\x8e\x02\n" +
 	"\n" +
 	"StopReport\x12\x1d\n" +
 	"\n" +
@@ -10957,7 +10965,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06paused\x18\x06 \x01(\rR\x06paused\x12\x1f\n" +
 	"\vlast_copies\x18\a \x01(\rR\n" +
 	"lastCopies\x12\x1a\n" +
-	"\bunshared\x18\b \x01(\rR\bunshared\"\x10\n" +
+	"\bunshared\x18\b \x01(\rR\bunshared\x12\"\n" +
+	"\funreplicated\x18\t \x01(\rR\funreplicated\"\x10\n" +
 	"\x0eRestartRequest\"\x8a\x01\n" +
 	"\x0fRestartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +

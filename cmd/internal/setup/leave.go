@@ -46,6 +46,10 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) (lastCopies int, e
 	}
 	warnOfTimeout(a, report)
 	warnOfLostPaths(a, report)
+	if n := int(report.GetUnreplicated()); n > 0 {
+		a.Warn("%s may be on only one running member, because the handover lacked the time or the space for a second copy", cli.Count(n, "sample"))
+		a.Hint(`keep the data directory until "g2g wait --for replicated" has succeeded on the other members`)
+	}
 	if n := int(report.GetUnshared()); n > 0 {
 		a.Note("no other running member replicates, so the data directory may hold the only copy of its %s", cli.Count(n, "sample"))
 	}
@@ -126,9 +130,9 @@ func NewLeaveCommand(a *cli.App) *cobra.Command {
 and stops the node. Peers show the node as left rather than dead. If the node had to cut calls or
 connections, the command warns with their number, and still exits with status 0.
 
-In the same time, the node hands over the samples that may have no other copy, unless no other
-running member replicates. If that fails, the node still stops and keeps them on disk, but the
-command exits with status 3. It also does if the node is killed before it has finished stopping.
+In the same time, the node hands over the samples that have fewer than two other copies, unless no
+other running member replicates. If one is left with none, the node still stops and keeps it on
+disk, but the command exits with status 3. It also does if the node is killed while it stops.
 
 An SSH session through this node ends too, so you need another way in to start the node again.
 To apply settings or a new binary without ending it, use "g2g restart" instead.

@@ -94,12 +94,13 @@ func (c *Conn) markAllAborted(why *status.Status) (aborts []func()) {
 
 // Losses counts what a node has cut off by stopping.
 type Losses struct {
-	Timeout     time.Duration // the stop.timeout that applied
-	Calls       int           // and tunnels
-	Unconfirmed int           // see Tracker.CutInbound
-	Absent      int           // calls that were waiting for their callers, and ended before the timeout
-	Relayed     int           // connections between other members, which may have carried calls
-	Paused      int           // connections that are not lost, because a restart has kept them
-	LastCopies  int           // samples that may have no copy on a running member
-	Unshared    int           // samples that stay, because no other running member replicates
+	Timeout      time.Duration // the stop.timeout that applied
+	Calls        int           // and tunnels
+	Unconfirmed  int           // see Tracker.CutInbound
+	Absent       int           // calls that were waiting for their callers, and ended before the timeout
+	Relayed      int           // connections between other members, which may have carried calls
+	Paused       int           // connections that are not lost, because a restart has kept them
+	LastCopies   int           // samples that may have no copy on a running member
+	Unreplicated int           // samples that may be on only one of several running members
+	Unshared     int           // samples that stay, because no other running member replicates
 }

@@ -26,7 +26,7 @@ type keeper struct {
 	turn         chan struct{} // holds a value during a turn, which guards the following fields
 	crowdedUntil time.Time
 	crowdedAt    uint64 // the store's count of revocations when the search failed
-	refreshedAt  uint64 // and when it last forgot its witnesses for a last resort
+	refreshedAt  uint64 // that count when the witnesses were last refreshed for a last resort
 }
 
 func newKeeper() *keeper { return &keeper{turn: make(chan struct{}, 1)} }
@@ -105,11 +105,10 @@ func (r *Replicator) storeOffer(ctx context.Context, o transfers.Offer, excess i
 	ctx, cancel := context.WithTimeout(ctx, transport.KeepTime/2)
 	defer cancel()
 	switch {
-	case excess == 0:
-	case o.LastResort:
-		err = r.findSecondCopies(ctx, excess)
-	default:
-		err = r.findThirdCopies(ctx, excess)
+	case o.LastResort: // even without an excess, because a pull may fill the store meanwhile
+		err = r.findSparesAsLastResort(ctx, excess)
+	case excess > 0:
+		err = r.findSpares(ctx, excess)
 	}
 	if err != nil {
 		return false, err
@@ -120,8 +119,8 @@ func (r *Replicator) storeOffer(ctx context.Context, o transfers.Offer, excess i
 	return accepted, err
 }
 
-// findThirdCopies looks for n replicas with two witnesses, unless that has just failed.
-func (r *Replicator) findThirdCopies(ctx context.Context, n int) error {
+// findSpares looks for n replicas with two witnesses, unless that has just failed.
+func (r *Replicator) findSpares(ctx context.Context, n int) error {
 	samples := r.Dir.Samples()
 	crowded := time.Now().Before(r.keeper.crowdedUntil) && r.keeper.crowdedAt == samples.Revocations()
 	if crowded {
@@ -136,9 +135,9 @@ func (r *Replicator) findThirdCopies(ctx context.Context, n int) error {
 	return err
 }
 
-// findSecondCopies looks for n replicas with one witness. That witness may have crashed unnoticed, so only those count that
+// findSparesAsLastResort looks for n replicas with one witness. That witness may have crashed unnoticed, so only those count that
 // have answered since the stop began, which has revoked the confirmations but not the inventories.
-func (r *Replicator) findSecondCopies(ctx context.Context, n int) error {
+func (r *Replicator) findSparesAsLastResort(ctx context.Context, n int) error {
 	samples := r.Dir.Samples()
 	if r.keeper.refreshedAt != samples.Revocations() {
 		samples.ForgetWitnesses()

@@ -16,74 +16,74 @@ import (
 // because another one is leaving at the same moment.
 const maxFruitless = 3
 
-// HandOver gives the samples that may have no other copy to running members, until ctx ends. It returns how many remain, or
-// how many the node keeps because no other running member replicates. It returns at once if the node does not replicate or
-// is evicted. The node must be stopping.
-func (r *Replicator) HandOver(ctx context.Context) (lastCopies, unshared int) {
+// Kept counts the samples for which a handover has not left two copies.
+type Kept struct {
+	LastCopies   int // they may be on no running member
+	Unreplicated int // they may be on only one of several
+	Unshared     int // no other running member replicates
+}
+
+// HandOver makes sure that running members have copies of this node's samples, until ctx ends. It returns at once if the
+// node does not replicate or is evicted. The node must be stopping.
+func (r *Replicator) HandOver(ctx context.Context) Kept {
 	if !r.replicatesSamples() {
-		return 0, 0
+		return Kept{}
 	}
 	stat, err := r.Dir.Samples().Stat()
 	neverHadData := stat.Count == 0 && stat.Hash == 0
 	if err != nil || neverHadData { // the heartbeat has reported any damage
-		return 0, 0
+		return Kept{}
 	}
 
-	lastCopies, isAlone := r.handOver(ctx, stat.Count, stat.Hash)
-	if isAlone {
-		return 0, stat.Count
-	}
-	if lastCopies > 0 {
-		r.Log.Warn("stopping with samples that may have no copy on a running member; they stay in the data directory", "samples", lastCopies,
+	kept := r.handOver(ctx, stat.Count, stat.Hash)
+	if kept.LastCopies > 0 {
+		r.Log.Warn("stopping with samples that may have no copy on a running member; they stay in the data directory", "samples", kept.LastCopies,
 			"hint", "keep the data directory, or start the node again and run g2g wait --for replicated")
 	}
-	return lastCopies, 0
+	if kept.Unreplicated > 0 {
+		r.Log.Warn("stopping with samples that may be on only one running member, for lack of time or space", "samples", kept.Unreplicated,
+			"hint", "keep the data directory until g2g wait --for replicated has succeeded on the other members")
+	}
+	return kept
 }
 
 // handOver is HandOver for a store with a count and a hash.
-func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) (lastCopies int, isAlone bool) {
+func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) Kept {
 	// Within capacity, the active peers hold everything, and the node is connected to them already.
 	onlyActive := !r.overCapacity.Load()
 	sender := r.newSender(true)
-	reportsTheSame := func(h gossip.SampleHolder) bool { return h.Reachable && hash != 0 && h.DataHash == hash }
-	presumedToHoldAll := func(h gossip.SampleHolder) bool { return reportsTheSame(h) && !h.Offers }
+	presumedToHoldAll := func(h gossip.SampleHolder) bool { return h.Reachable && !h.Offers && hash != 0 && h.DataHash == hash }
+	lastCopies := count
 	fruitless := 0
 	for {
 		known, isServer := r.knownHolders(ctx)
 		if !isServer || slices.ContainsFunc(known.holders, presumedToHoldAll) {
-			return 0, false
+			return Kept{}
 		}
 
 		included := lists.Filter(known.holders, func(h gossip.SampleHolder) bool { return h.Active || !h.Reachable || !onlyActive })
-		// If two members report the same samples, the stop does not wait for the slower one to confirm that.
-		twice := lists.Count(included, reportsTheSame) < 2
-		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), sender, targetsOf(included), twice)
+		census, err := r.Dir.Samples().HandOver(ctx, time.Now(), sender, targetsOf(included))
 		if err != nil {
 			r.Log.Error("failed to hand over samples", "error", err)
-			return count, false
+			return Kept{LastCopies: lastCopies}
 		}
-		if census.Double > 0 {
-			r.Log.Warn("stopping with samples that may have only one copy on the running members", "samples", census.Double,
-				"hint", "run g2g wait --for replicated on the other members before you remove this node's data directory")
-		}
-		// If the time ends during a census, that says less than the previous one.
-		count = min(count, census.Single)
 
 		askedAll := !known.expectsMore && len(included) == len(known.holders) && !slices.ContainsFunc(known.holders, isLeftOut)
-		isAlone = askedAll && census.Answered+census.Failed == 0
-		if count == 0 || isAlone {
-			return 0, isAlone
+		if askedAll && census.Answered+census.Failed == 0 {
+			return Kept{Unshared: count}
+		}
+		if census.Single == 0 {
+			return Kept{Unreplicated: census.Unreplicated}
 		}
 
+		// If the time ends during a census, that says less than the previous one.
+		lastCopies = min(lastCopies, census.Single)
 		fruitless++
 		if census.Placed > 0 {
 			fruitless = 0
 		}
-		if fruitless == maxFruitless {
-			return count, false
-		}
-		if !chans.Sleep(ctx, busyPause) {
-			return count, false
+		if fruitless == maxFruitless || !chans.Sleep(ctx, busyPause) {
+			return Kept{LastCopies: lastCopies}
 		}
 		onlyActive = false
 	}

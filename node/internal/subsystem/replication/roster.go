@@ -56,7 +56,7 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder) (members s
 		e.incarnation = h.Incarnation
 		if h.Reachable && !mayHaveRestarted {
 			capacity := int(min(cmp.Or(h.Capacity, store.MaxSamples), store.MaxCapacity))
-			members.Running = append(members.Running, store.Member{ID: h.ID, Capacity: capacity, Older: !h.Confirms, Offers: h.Offers})
+			members.Running = append(members.Running, store.Member{ID: h.ID, Capacity: capacity, Confirms: h.Confirms, Offers: h.Offers})
 		}
 	}
 

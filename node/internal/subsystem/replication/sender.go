@@ -23,7 +23,7 @@ const (
 var errTurnedOff = errors.New("replication was turned off")
 
 // A sender is a [store.Sender] that stays within data.rate. It goes before the peers that fetch from this node, because
-// its samples have no other copy.
+// its samples have too few copies.
 type sender struct {
 	*Replicator
 	urgent bool         // somebody waits for its questions, so they may overdraw the budget
