@@ -138,6 +138,23 @@ func checkRefusesDisplacement(t *testing.T, s *site) {
 	clitest.WantContains(t, messages, "would have to drop 501 samples of other nodes")
 }
 
+// g2g leave succeeds if only one of two members has space for the samples, but warns that a crash would now lose them.
+func TestLeaveWarnsOfMissingReplicas(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	origin, large, small := newSite(t, "a"), newSite(t, "b"), newSite(t, "c")
+	small.env = []string{"G2G_DATA_CAPACITY=10"}
+	network(t, []*site{origin, large, small})
+	origin.run("data", "load", rowsFile(t, 1, 100))
+
+	_, messages, code := origin.tryLine("leave")
+	origin.kill() // collects the process
+	if code != cli.ExitDone {
+		t.Errorf("g2g leave exited with status %d, want 0", code)
+	}
+	clitest.WantContains(t, messages, "may be on only one running member")
+}
+
 // Over capacity, replicated holds once every sample has another copy. Members that leave hand over their last copies while
 // the others have space, and g2g leave says when they have not.
 func TestLeaveHandsOverSamples(t *testing.T) {
@@ -156,12 +173,7 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 	clitest.WantContains(t, messages, "each sample of this node has another copy")
 
 	sites[0].leave()
-	_, messages, code := sites[1].tryLine("leave")
-	sites[1].kill() // collects the process
-	if code != cli.ExitDone {
-		t.Errorf("g2g leave exited with status %d, want 0", code)
-	}
-	clitest.WantContains(t, messages, "may be on only one running member")
+	sites[1].leave()
 	rows := map[string]bool{}
 	for _, s := range sites[2:] {
 		for row := range strings.FieldsSeq(s.run("data", "export")) {
@@ -172,8 +184,8 @@ func TestLeaveHandsOverSamples(t *testing.T) {
 		t.Errorf("%d samples are left, want %d", len(rows), len(sites)*loads)
 	}
 
-	_, messages, code = sites[2].tryLine("leave")
-	sites[2].kill()
+	_, messages, code := sites[2].tryLine("leave")
+	sites[2].kill() // collects the process
 	if code != cli.ExitUnreachable {
 		t.Errorf("g2g leave exited with status %d, want %d", code, cli.ExitUnreachable)
 	}

@@ -154,16 +154,11 @@ func (c *census) probe(ctx context.Context, enough func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	everyone := map[pki.ID][]uint64{}
-	for _, member := range c.members {
-		everyone[member] = nil
-	}
-	c.visitAll(everyone, func(member pki.ID, _ []uint64) []uint64 {
+	visitEach(c.members, func(member pki.ID) {
 		c.send(ctx, member, transfers.Offer{Absent: c.absent})
 		if enough() {
 			cancel()
 		}
-		return nil
 	})
 }
 

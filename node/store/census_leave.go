@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,15 +15,22 @@ import (
 // delivers the node's latest deletion.
 //
 // It then goes on to leave two copies of each sample. The members would restore the second one too, but not before a crash
-// in the next seconds.
+// in the next seconds. It skips that in a network without space for three copies, where every stop would have to move samples.
 func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
 	d := departure{census: s.newCensus(now, sender, members)}
 	d.leaving = true
 	d.found = newHolders()
+	err := d.inspect(func(t *sampleTx) error {
+		d.crowded = t.partial() && t.lacksSpaceFor(safeWitnesses+1)
+		return nil
+	})
+	if err != nil {
+		return Census{}, err
+	}
 	result, err := d.take(ctx, d.run)
 
 	mayReplicate := result.Answered + result.Failed
-	if mayReplicate > 1 {
+	if mayReplicate > 1 && !d.crowded {
 		result.Unreplicated = d.unreplicated
 	}
 	return result, err
@@ -33,6 +39,7 @@ func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, me
 // A departure holds the state of HandOver.
 type departure struct {
 	*census
+	crowded      bool // the network has no space for three copies
 	unreplicated int
 }
 
@@ -112,6 +119,10 @@ func (d *departure) placeCopies(ctx context.Context) (single int, err error) {
 
 // placeSecondCopies repeats the census without the copies that it has found.
 func (d *departure) placeSecondCopies(ctx context.Context) error {
+	if d.crowded {
+		return nil
+	}
+
 	// The other half belongs to the calls that a relay drains only afterward.
 	ctx, cancel := withHalfTheTime(ctx)
 	defer cancel()
@@ -127,23 +138,23 @@ func (d *departure) placeSecondCopies(ctx context.Context) error {
 	return d.err
 }
 
-// deliverManifest gives this node's manifest to one member, unless one is known to have it. It may hold a deletion, which
-// no sample would carry along.
+// deliverManifest gives this node's manifest to all members, unless two are known to have it. It may hold a deletion, which
+// no sample would carry along, and which a member does not pass on when it leaves in turn.
 func (d *departure) deliverManifest(ctx context.Context) error {
 	var o transfers.Offer
+	var behind []pki.ID
 	err := d.inspect(func(t *sampleTx) error {
-		agrees := func(member pki.ID) bool { return d.receipt(member).ManifestHash == t.index.ManifestHash }
+		behind = lists.Filter(d.members, func(member pki.ID) bool { return d.receipt(member).ManifestHash != t.index.ManifestHash })
 		isOrigin := t.bucket(bucketManifests).Get(t.index.Owner[:]) != nil
-		if isOrigin && !slices.ContainsFunc(d.members, agrees) {
+		if isOrigin && len(d.members)-len(behind) < 2 {
 			o.Items = t.describe(map[pki.ID]bool{t.index.Owner: true}, map[pki.ID]bool{})
 		}
 		return nil
 	})
-	for _, member := range d.members {
-		if d.deliver(ctx, member, o) == 0 {
-			break
-		}
-	}
+
+	ctx, cancel := withHalfTheTime(ctx)
+	defer cancel()
+	visitEach(behind, func(member pki.ID) { d.deliver(ctx, member, o) })
 	return err
 }
 

@@ -231,7 +231,7 @@ func TestConfirmingDiscardsConfirmations(t *testing.T) {
 	}
 }
 
-// Without space for three copies, a census still gives every sample a second one, and the shares then settle.
+// Without space for three copies, a census still gives every sample a second one, and the shares then settle. A stop moves nothing.
 func TestCensusUsesTheSpaceOfThirdCopies(t *testing.T) {
 	const size, capacity, loads = 4, 200, 90
 	nw := newShareNetwork(t, 8, capacity)
@@ -246,6 +246,10 @@ func TestCensusUsesTheSpaceOfThirdCopies(t *testing.T) {
 	}
 	nw.settle()
 	nw.expectReplicas("after the censuses", size*loads)
+
+	if census := nw.handOver(nw.running[0]); census.Placed+census.Single+census.Unreplicated > 0 {
+		t.Errorf("got %+v, want a stop that has nothing to hand over", census)
+	}
 }
 
 // Without space for two copies, a member may drop a replica at any time, so a census does not count it. A store that
@@ -353,14 +357,14 @@ func TestHandOverRevivesNothing(t *testing.T) {
 	expectSampleCount(t, 0, cleared.Samples, other.Samples)
 }
 
-// An origin that leaves just after a deletion delivers it.
+// An origin that leaves just after a deletion delivers it to every member.
 func TestHandOverOfADeletion(t *testing.T) {
 	nw := newShareNetwork(t, 17, 100)
-	origin, other := nw.join(20), nw.join(0)
+	origin, a, b, c := nw.join(20), nw.join(0), nw.join(0), nw.join(0)
 	nw.settle()
 	testutil.Must(origin.Clear(sampleTime, ownSamples))
 	nw.leave(origin)
-	expectSampleCount(t, 0, other.Samples)
+	expectSampleCount(t, 0, a.Samples, b.Samples, c.Samples)
 }
 
 // A store that has not noticed a crash stops relying on the victim as soon as a member that has noticed it takes a census.

@@ -115,24 +115,32 @@ func (f *fanOut) round(pending []uint64, assign func(uint64) pki.ID, visit visit
 	return f.visitAll(assigned, visit)
 }
 
+// visitAll is round for values that are already assigned.
 func (f *fanOut) visitAll(assigned map[pki.ID][]uint64, visit visit) []uint64 {
 	members := slices.SortedFunc(maps.Keys(assigned), pki.ID.Compare)
 	remaining := make([][]uint64, len(members))
+	visitEach(members, func(member pki.ID) {
+		i := slices.Index(members, member)
+		remaining[i] = assigned[member]
+		if !member.IsZero() {
+			remaining[i] = visit(member, assigned[member])
+		}
+	})
+	return slices.Concat(remaining...)
+}
+
+// visitEach calls visit for up to maxFanOut members at once, and waits for all calls.
+func visitEach(members []pki.ID, visit func(member pki.ID)) {
 	slots := make(chan struct{}, maxFanOut)
 	var visits sync.WaitGroup
-	for i, member := range members {
-		remaining[i] = assigned[member]
-		if member.IsZero() {
-			continue
-		}
+	for _, member := range members {
 		slots <- struct{}{}
 		visits.Go(func() {
 			defer func() { <-slots }()
-			remaining[i] = visit(member, assigned[member])
+			visit(member)
 		})
 	}
 	visits.Wait()
-	return slices.Concat(remaining...)
 }
 
 // send makes an offer to a member, unless an earlier one has failed. It reports whether the member has answered.

@@ -125,9 +125,10 @@ func (t *sampleTx) savedMembers() []pki.ID {
 	return members
 }
 
-// isScarce reports whether the members evidently lack the space for two copies of every sample. It counts a sample once
-// for each running origin that has loaded it, and misses most samples of the other origins, which errs on the safe side.
-func (t *sampleTx) isScarce() bool {
+// lacksSpaceFor reports whether the members evidently lack the space for a number of copies of every sample, if the store
+// is full. It counts a sample once for each running origin that has loaded it, and misses most samples of the other origins,
+// which errs on the safe side.
+func (t *sampleTx) lacksSpaceFor(copies int) bool {
 	sh := t.share()
 	total := t.stat.Count - t.stat.Received
 	for origin, inv := range sh.inventories.byOrigin {
@@ -149,5 +150,5 @@ func (t *sampleTx) isScarce() bool {
 			space += min(m.Capacity, sh.inventories.byOrigin[id].samples)
 		}
 	}
-	return space < safeWitnesses*total
+	return space < copies*total
 }

@@ -129,7 +129,7 @@ func (t *sampleTx) witnesses(key []byte) witnessSet {
 func (t *sampleTx) witnessesToMove() int {
 	if t.toMove == 0 {
 		t.toMove = safeWitnesses
-		if t.isScarce() {
+		if t.lacksSpaceFor(safeWitnesses) {
 			t.toMove = minWitnesses
 		}
 	}
