@@ -252,6 +252,34 @@ func TestCensusUsesTheSpaceOfThirdCopies(t *testing.T) {
 	}
 }
 
+// A full store does not search its samples again for each one that it is offered.
+func TestKeepTakesLinearTime(t *testing.T) {
+	const capacity, loads = 1000, 375
+	nw := newShareNetwork(t, 21, capacity)
+	for range 4 {
+		nw.join(loads)
+	}
+	nw.settle()
+	nw.kill(nw.running[3])
+	n, origin := nw.running[0], nw.join(200)
+	found := testutil.Must(n.FindSpares(t.Context(), sampleTime, directSender{nw, n}, 100))
+
+	var o transfers.Offer
+	testutil.NoError(t, origin.inspect("list", sampleTime, func(tx *sampleTx) error {
+		o.Items = tx.describe(map[pki.ID]bool{origin.id: true}, map[pki.ID]bool{})
+		tx.walk(0, nil, func(e entry) bool {
+			o.Items = append(o.Items, e.encode())
+			return true
+		})
+		return nil
+	}))
+	before := n.steps.Load()
+	_, took, err := n.Keep(sampleTime, o)
+	if steps := n.steps.Load() - before; err != nil || took.Fresh == 0 || steps > 2*capacity {
+		t.Errorf("with %d spares, the store took %d steps and returned %+v and %v; want at most %d steps", found, steps, took, err, 2*capacity)
+	}
+}
+
 // Without space for two copies, a member may drop a replica at any time, so a census does not count it. A store that
 // leaves still hands over what fits in place of second copies.
 func TestScarceSpace(t *testing.T) {

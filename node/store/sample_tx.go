@@ -220,7 +220,7 @@ func (t *sampleTx) add(e entry, makeSpace spaceMaker) (added bool, err error) {
 		}
 	}
 
-	t.s.share.reconsider(key)
+	t.s.share.reconsider(key, 0)
 	t.s.share.changes.gain(rangeOfKey(key))
 	if err := t.count(key, e.sample, (*signature.Sum).Add); err != nil {
 		return false, err

@@ -11,13 +11,14 @@ type frontier struct {
 	keys  [][]byte // the keys at that place that remain to be examined; nil until they are read
 }
 
-// reconsider records that a sample has arrived, or may have gained a witness.
-func (sh *share) reconsider(key []byte) {
+// reconsider records that a sample has arrived or gained a witness, and now has a number of them. It leaves the frontiers
+// for more witnesses alone, or each offered sample would restart the search for the one that it displaces.
+func (sh *share) reconsider(key []byte, witnesses int) {
 	if sh.preference == nil {
 		return
 	}
 	place := sh.preference.placeOf(key)
-	for i := range sh.frontiers {
+	for i := range witnesses + 1 {
 		if place >= sh.frontiers[i].place {
 			sh.frontiers[i] = frontier{place: place}
 		}

@@ -195,7 +195,7 @@ func (t *sampleTx) acceptConfirmations(peer pki.ID, prefixes []uint64, revoked u
 		key, _ := t.find(prefix)
 		if key != nil && t.isReceived(key) && outranks(peer, t.index.Owner, rangeOf(prefix)) {
 			sh.confirmations.add(prefix, peer)
-			sh.reconsider(key)
+			sh.reconsider(key, t.witnesses(key).len())
 		}
 	}
 }
