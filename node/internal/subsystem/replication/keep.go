@@ -16,9 +16,6 @@ import (
 // that fails asks about every replica, and every member may cause one.
 const crowdedRest = 10 * time.Second
 
-// inventoryTime is how long a member that is stopping has to wait for an origin that does not answer.
-const inventoryTime = time.Second
-
 // A keeper lets one offer at a time store its samples, because each needs the spare samples that it has found.
 type keeper struct {
 	asking sync.Map // the IDs of the members whose questions are being answered
@@ -142,10 +139,7 @@ func (r *Replicator) findSparesAsLastResort(ctx context.Context, n int) error {
 	if r.keeper.refreshedAt != samples.Revocations() {
 		samples.ForgetWitnesses()
 		r.keeper.refreshedAt = samples.Revocations()
-
-		briefly, cancel := context.WithTimeout(ctx, inventoryTime)
-		defer cancel()
-		r.fetchInventories(briefly)
+		r.fetchInventoriesBriefly(ctx)
 	}
 	_, err := samples.FindAnySpares(ctx, time.Now(), r.newSender(true), n)
 	return err

@@ -35,6 +35,9 @@ func (r *Replicator) HandOver(ctx context.Context) Kept {
 		return Kept{}
 	}
 
+	if r.Dir.Samples().Usage().Partial { // only the inventories show how many copies fit
+		r.fetchInventoriesBriefly(ctx)
+	}
 	kept := r.handOver(ctx, stat.Count, stat.Hash)
 	if kept.LastCopies > 0 {
 		r.Log.Warn("stopping with samples that may have no copy on a running member; they stay in the data directory", "samples", kept.LastCopies,

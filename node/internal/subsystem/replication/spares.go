@@ -12,6 +12,9 @@ import (
 // safeSearchTime is how long a load looks for replicas that have two other copies, before it takes those that have one.
 const safeSearchTime = 10 * time.Second
 
+// inventoryTime is how long a handover waits for an origin that does not answer.
+const inventoryTime = 500 * time.Millisecond
+
 // findSparesForLoad asks the members which of the replicas they hold too, until a load can drop n of them. The load
 // reports it if there are too few, whatever the cause.
 func (r *Replicator) findSparesForLoad(ctx context.Context, n int) {
@@ -42,6 +45,12 @@ func (r *Replicator) fetchInventories(ctx context.Context) {
 		})
 	}
 	fetches.Wait()
+}
+
+func (r *Replicator) fetchInventoriesBriefly(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, inventoryTime)
+	defer cancel()
+	r.fetchInventories(ctx)
 }
 
 func (r *Replicator) fetchInventory(ctx context.Context, p *store.Pull) error {
