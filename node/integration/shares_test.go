@@ -147,8 +147,10 @@ func (f *fleet) awaitReplicated(nodes ...*testNode) time.Duration {
 	for _, n := range nodes {
 		n.parts.Admin.RecheckData() // as g2g wait does
 	}
+	waiting := slices.Clone(nodes)
 	return f.waitFor(3*time.Minute, "the nodes report that they are replicated", func() bool {
-		return !slices.ContainsFunc(nodes, func(n *testNode) bool { return !n.replication().DataReplicated })
+		waiting = slices.DeleteFunc(waiting, func(n *testNode) bool { return n.replication().DataReplicated })
+		return len(waiting) == 0
 	})
 }
 

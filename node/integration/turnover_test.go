@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -21,9 +22,15 @@ import (
 
 // leave stops a node gracefully, and returns how many last copies it reports and how long that took.
 func (tn *testNode) leave() (lastCopies int, took time.Duration) {
-	running, began := tn.parts.Admin, time.Now()
+	began := time.Now()
+	lastCopies = tn.stopAndReport().LastCopies
+	return lastCopies, time.Since(began)
+}
+
+func (tn *testNode) stopAndReport() inflight.Losses {
+	running := tn.parts.Admin
 	tn.stop()
-	return testutil.Must(running.AwaitLosses(context.Background())).LastCopies, time.Since(began)
+	return testutil.Must(running.AwaitLosses(context.Background()))
 }
 
 // A turnoverModel replaces the members of a fleet that fills a quarter of its space. The first node admits and evicts the
@@ -33,7 +40,7 @@ type turnoverModel struct {
 	random  *rand.Rand
 	counted map[point]int // the copies of each sample at the last check
 
-	replicated bool // all nodes have said so since the last crash
+	replicated bool // all nodes have said so since the last crash or incomplete handover
 }
 
 func startTurnover(f *fleet, seed uint64, size int) *turnoverModel {
@@ -53,12 +60,21 @@ func (m *turnoverModel) check(what string, floor int) {
 	m.counted = copies
 }
 
+// floor returns the number of copies below which only a crash takes a sample. In partial views, a node misses crashes and may
+// find no member with space, so the second copy is safe only while the fleet is replicated.
+func (m *turnoverModel) floor() int {
+	if m.viewSize != 0 && !m.replicated {
+		return 1
+	}
+	return 2
+}
+
 // pass lets the shares move for a while.
 func (m *turnoverModel) pass(d time.Duration) {
 	m.t.Helper()
 	for range 4 {
 		m.advance(d / 4)
-		m.check("moving shares", 2)
+		m.check("moving shares", m.floor())
 	}
 }
 
@@ -75,10 +91,15 @@ func (m *turnoverModel) replaceGracefully() {
 	m.t.Helper()
 	n := m.removeRandom()
 	id := n.ID()
-	if lastCopies, _ := n.leave(); lastCopies > 0 {
-		m.t.Fatalf("%s could not hand over %d samples", n.name, lastCopies)
+	lost := n.stopAndReport()
+	if lost.LastCopies > 0 {
+		m.t.Fatalf("%s could not hand over %d samples", n.name, lost.LastCopies)
 	}
-	m.check("a graceful stop", 2)
+	if lost.Unreplicated > 0 {
+		m.t.Logf("%s may have left %d samples on only one member", n.name, lost.Unreplicated)
+		m.replicated = false
+	}
+	m.check("a graceful stop", m.floor())
 
 	if m.random.IntN(2) == 0 {
 		testutil.NoError(m.t, m.nodes[0].Evict(context.Background(), id, "retired"))
@@ -148,17 +169,23 @@ func TestTurnoverModel(t *testing.T) {
 	}
 }
 
-// Graceful replacements and a crash just after them also lose nothing if no node knows all members.
+// Graceful replacements also lose nothing if no node knows all members. Nor does a crash just after them, unless one warns.
 func TestTurnoverBeyondTheView(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		m := startTurnover(&fleet{testNetwork: nw, capacity: 100, viewSize: gossip.MaxActive + 8}, 0, *fleetSize)
-		m.ensureReplicated()
+		if *fleetSize < 2*m.viewSize { // else most copies are outside a node's view
+			m.ensureReplicated()
+		} else {
+			m.pass(10 * time.Second)
+		}
 		for _, every := range []time.Duration{0, 0, 0, time.Second, 0, 5 * time.Second, 0} {
 			m.pass(every)
 			m.replaceGracefully()
 		}
-		m.replaceAfterCrash()
+		if m.replicated {
+			m.replaceAfterCrash()
+		}
 		m.pass(20 * time.Second)
 
 		single := lists.Count(slices.Collect(maps.Values(m.counted)), func(copies int) bool { return copies < 2 })
