@@ -180,7 +180,7 @@ func (c *census) findCopies(ctx context.Context) (pending []uint64, err error) {
 	}
 	for rank := range searchDepth {
 		if ctx.Err() != nil {
-			return pending, nil
+			break
 		}
 		pending = c.round(pending, func(prefix uint64) pki.ID { return c.candidate(prefix, rank) }, c.askAboutSamples(ctx))
 	}
