@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -228,6 +229,38 @@ func TestConfirmingDiscardsConfirmations(t *testing.T) {
 				t.Errorf("%s with a partial view %t: %d of %d samples are still confirmed", name, partial, after, before)
 			}
 		}
+	}
+}
+
+// A member outside an origin's view still counts it as a witness when it has just left. Those that the origin has relied on
+// do not drop its samples on that member's word until the leave has spread.
+func TestLeaveOfAnOriginOutsideTheView(t *testing.T) {
+	const loads = 200
+	nw := newShareNetwork(t, 3, 1000)
+	origin, a, unaware, b := nw.join(loads), nw.join(0), nw.join(0), nw.join(0)
+	nw.settle()
+	for _, n := range nw.running {
+		members := nw.membersFor(n)
+		members.Partial = true
+		testutil.NoError(t, n.SetMembers(sampleTime, members))
+	}
+	unaware.share.inventories.set(origin.id, inventory{serials: manifest.Set{{From: 0, To: math.MaxInt64}}})
+
+	nw.running = nw.running[1:]
+	testutil.Must(origin.HandOver(t.Context(), sampleTime, directSender{nw, origin}, Targets{Asked: []pki.ID{a.id, b.id}}))
+	for _, n := range []*sharer{b, unaware} {
+		testutil.Must(n.FindSpares(t.Context(), sampleTime, directSender{nw, n}, loads))
+	}
+	for _, n := range []*sharer{b, unaware} {
+		testutil.Must(n.store("drop spares", sampleTime, func(tx *sampleTx, _ *Accepted) error {
+			_, err := tx.evict(loads, safeWitnesses)
+			return err
+		}))
+	}
+	nw.expectReplicas("just after the leave", loads)
+
+	if found := testutil.Must(b.FindAnySpares(t.Context(), sampleTime.Add(leaveSpreadTime), directSender{nw, b}, loads)); found == 0 {
+		t.Error("the store accepts no confirmation after the leave has spread")
 	}
 }
 

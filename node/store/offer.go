@@ -26,7 +26,7 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 	}
 	if o.IsProbe() {
 		s.mu.Lock()
-		s.acceptProbe(from, o)
+		s.acceptProbe(now, from, o)
 		s.mu.Unlock()
 	}
 
@@ -54,9 +54,10 @@ func (s *Samples) Examine(now time.Time, from pki.ID, o transfers.Offer) (r tran
 
 // acceptProbe prepares the store for a member that is about to rely on its copies. The store must not drop them on the
 // word of members that have stopped, which the sender may have noticed first. The caller holds s.mu.
-func (s *Samples) acceptProbe(from pki.ID, o transfers.Offer) {
+func (s *Samples) acceptProbe(now time.Time, from pki.ID, o transfers.Offer) {
 	if o.Leaving {
 		s.share.dismiss(from)
+		s.share.noteLeave(now, from)
 	}
 	for id := range s.share.running {
 		if slices.Contains(o.Absent, id.Prefix()) {

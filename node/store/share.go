@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
@@ -112,7 +113,8 @@ type share struct {
 	unsaved bool // the file has other members than sharing
 
 	partialView bool
-	outdated    atomic.Uint64 // see [Samples.OutdateCensus]
+	leftAt      map[pki.ID]time.Time // the members that have recently probed this store as they left
+	outdated    atomic.Uint64        // see [Samples.OutdateCensus]
 
 	preference *preference                 // nil until it is needed
 	frontiers  [safeWitnesses + 1]frontier // of the received samples with at least that many witnesses

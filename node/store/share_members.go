@@ -8,6 +8,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// leaveSpreadTime is longer than a graceful leave takes to reach every node.
+const leaveSpreadTime = 15 * time.Second
+
 // Members is what a full store must know about the other members to decide which samples it keeps.
 type Members struct {
 	// Sharing lists the members that keep a share of the ranges, even if they are briefly absent.
@@ -90,6 +93,22 @@ func (sh *share) dismiss(member pki.ID) {
 	delete(sh.running, member)
 	sh.doubt(member)
 	sh.outdated.Add(1)
+}
+
+// noteLeave records that a member is leaving, for [share.hasJustLeft].
+func (sh *share) noteLeave(now time.Time, member pki.ID) {
+	maps.DeleteFunc(sh.leftAt, func(id pki.ID, _ time.Time) bool { return !sh.hasJustLeft(now, id) })
+	if sh.leftAt == nil {
+		sh.leftAt = map[pki.ID]time.Time{}
+	}
+	sh.leftAt[member] = now
+}
+
+// hasJustLeft reports whether members outside an origin's view may not know yet that it has left. They still count it as a
+// witness, so they can drop its samples right after confirming them.
+func (sh *share) hasJustLeft(now time.Time, origin pki.ID) bool {
+	at, left := sh.leftAt[origin]
+	return left && sh.partialView && now.Sub(at) < leaveSpreadTime
 }
 
 // doubt forgets what a member has said, so that it counts as a witness only once it has answered again. It revokes the

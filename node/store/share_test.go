@@ -97,6 +97,7 @@ func (nw *shareNetwork) forgetAbsent() {
 func (nw *shareNetwork) announce() {
 	for _, n := range nw.running {
 		testutil.NoError(nw.t, n.SetMembers(sampleTime, nw.membersFor(n)))
+		clear(n.share.leftAt) // every leave has spread, although sampleTime stands still
 	}
 }
 

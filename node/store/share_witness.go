@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/g2g-net/g2g/pki"
 )
@@ -184,19 +185,23 @@ func (t *sampleTx) needsConfirmation(key []byte, peer pki.ID) bool {
 }
 
 // acceptConfirmations records the key prefixes of the samples that a peer says it holds. It ignores those that the
-// store lacks, and those in ranges where the peer does not outrank this node. It ignores all if the confirmations were
-// revoked after the question was sent, when they had been revoked the given number of times.
-func (t *sampleTx) acceptConfirmations(peer pki.ID, prefixes []uint64, revoked uint64) {
+// store lacks, those in ranges where the peer does not outrank this node, and those whose origin has just left. It ignores
+// all if the confirmations were revoked after the question was sent, when they had been revoked the given number of times.
+func (t *sampleTx) acceptConfirmations(now time.Time, peer pki.ID, prefixes []uint64, revoked uint64) {
 	if len(prefixes) == 0 || !t.s.share.runs(peer) || revoked != t.s.Revocations() {
 		return
 	}
 	sh := t.share()
 	for _, prefix := range prefixes {
 		key, _ := t.find(prefix)
-		if key != nil && t.isReceived(key) && outranks(peer, t.index.Owner, rangeOf(prefix)) {
-			sh.confirmations.add(prefix, peer)
-			sh.reconsider(key, t.witnesses(key).len())
+		if key == nil || !t.isReceived(key) || !outranks(peer, t.index.Owner, rangeOf(prefix)) {
+			continue
 		}
+		if l, _ := t.label(key); sh.hasJustLeft(now, l.origin) {
+			continue
+		}
+		sh.confirmations.add(prefix, peer)
+		sh.reconsider(key, t.witnesses(key).len())
 	}
 }
 

@@ -136,7 +136,7 @@ func (search *spareSearch) next(ctx context.Context, wanted, margin int) (found 
 func (search *spareSearch) confirm(ctx context.Context, member pki.ID, prefixes []uint64) (remaining []uint64) {
 	held, rest := search.ask(ctx, member, prefixes, aboutSamples)
 	err := search.inspect(func(t *sampleTx) {
-		t.acceptConfirmations(member, held, search.revoked)
+		t.acceptConfirmations(search.now, member, held, search.revoked)
 		held = slices.DeleteFunc(held, func(prefix uint64) bool {
 			t.s.steps.Add(1)
 			key, _ := t.find(prefix)
