@@ -5,9 +5,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -277,6 +279,39 @@ func (n *pathNetwork) surviveFaults(victim *testNode, fault routerFault) {
 	client.say()
 	backend.say()
 	n.awaitDelivery("at last", client, backend)
+}
+
+// A session that begins just as an idle connection is reset either continues on that connection or uses a new one. The
+// two events race in real time, so each round yields a different number of times between them.
+func TestSessionBeginsAsAnIdleConnectionBreaks(t *testing.T) {
+	testenv.Long(t)
+	runPath(t, pathLayout{}, rand.New(rand.NewPCG(1, 1)), func(n *pathNetwork) {
+		go func() {
+			for conn, err := n.backend.Accept(); err == nil; conn, err = n.backend.Accept() {
+				go func() {
+					defer conn.Close()
+					_, _ = io.Copy(conn, conn)
+				}()
+			}
+		}()
+
+		others := n.flowsOf(n.caller)
+		for round := range 300 {
+			flows := slices.DeleteFunc(n.flowsOf(n.caller), func(f *flow) bool { return slices.Contains(others, f) })
+			conn := testutil.Must(n.net.Host("127.0.0.1").Dial(n.t.Context(), n.caller.Info().Forwards[0]))
+			for range round % 30 {
+				runtime.Gosched()
+			}
+			breakFlows(flows, n.caller, seesReset, seesReset)
+
+			_, _ = conn.Write([]byte{1}) // if this fails, so does the read
+			if _, err := conn.Read(make([]byte, 1)); err != nil {
+				n.t.Fatalf("the session of round %d failed: %v", round, err)
+			}
+			_ = conn.Close()
+			n.advance(time.Second)
+		}
+	})
 }
 
 // The sessions of a killed node end at the other one in spite of a hold, and sooner with better evidence.

@@ -33,6 +33,10 @@ const (
 	probeEvery = 5 * time.Second
 	probeTime  = 2 * time.Second
 
+	// replaceTime is how long gRPC may still start calls on a connection that the caller has asked it to replace. It closes
+	// an idle one as soon as it has stopped doing so.
+	replaceTime = time.Second
+
 	// failoverTime is how long a dial may delay a failover, in addition to the duration of a handshake.
 	failoverTime = 400 * time.Millisecond
 
@@ -330,8 +334,10 @@ func (s *Session) ending(now time.Time, f SessionFacts, step Step) Ending {
 		return PeerGone
 	}
 
-	// An idle provider waits too, because a request may have been lost with the carrier.
-	mayGetCalls := !f.Caller && !f.Stopping
+	// An idle provider waits too, because a request may have been lost with the carrier. An idle caller waits until its
+	// new calls go elsewhere, because one may be beginning at this moment.
+	beingReplaced := f.Detached && now.Before(f.BrokeAt.Add(replaceTime))
+	mayGetCalls := !f.Stopping && (!f.Caller || beingReplaced)
 	if worthWaiting := f.Busy || f.Undelivered || mayGetCalls; worthWaiting && now.Before(step.Until) {
 		return Continues
 	}
@@ -403,6 +409,10 @@ func (s *Session) recover(now time.Time, f SessionFacts, expectsPeer bool, step 
 		step.Again = step.Until
 	}
 	if !f.Caller {
+		return
+	}
+	if !f.Busy && !f.Attaching { // only a call that has begun by then is worth a dial
+		step.Again = earliest(step.Until, f.BrokeAt.Add(replaceTime))
 		return
 	}
 

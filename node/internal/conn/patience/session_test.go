@@ -118,7 +118,7 @@ func TestSessionLimits(t *testing.T) {
 		"reset with an alternative":       {changes{reset, alternative}, s + soon, 35 * s},
 		"slow dial and alternative":       {changes{reset, alternative, func(l *timeline) { l.dial.began = zeroHour }}, s + failoverTime, 35 * s},
 		"no calls":                        {changes{idle, hold}, longSilence + soon, Limit},
-		"no calls and a reset":            {changes{idle, reset}, s, 35 * s},
+		"no calls and a reset":            {changes{idle, reset}, s + replaceTime, 35 * s},
 		"no calls while stopping":         {changes{idle, reset, stopping}, s, s},
 		"undelivered":                     {changes{idle, reset, stopping, func(l *timeline) { l.facts.Undelivered = !l.facts.Caller }}, s, 35 * s},
 		"the caller is removed":           {changes{reset, func(l *timeline) { l.facts.Path.Removed = true }}, s, 35 * s},
@@ -140,6 +140,18 @@ func TestSessionLimits(t *testing.T) {
 				t.Errorf("%s: the provider dialed or probed", name)
 			}
 		}
+	}
+}
+
+// A caller does not dial for an idle connection, but does if a call begins just after the break.
+func TestCallBeginsAfterTheBreak(t *testing.T) {
+	const begins = time.Second + replaceTime/2
+	l := newTimeline(true)
+	l.facts.Busy = false
+	l.breakAt(time.Second, Reset)
+	l.events[begins] = func(l *timeline, _ time.Time) { l.facts.Busy = true }
+	if l.run(10 * time.Second); l.ended != 0 || len(l.dials) == 0 || l.dials[0] != begins {
+		t.Errorf("dialed at %v and ended after %s, want a first dial at %s and no end", l.dials, l.ended, begins)
 	}
 }
 
