@@ -65,9 +65,13 @@ type upgradeNetwork struct {
 
 // An upgradePath holds the addresses of one member's forwards to another.
 type upgradePath struct {
-	name, provider string
-	calls, tunnel  string
+	caller, provider *site
+	calls, tunnel    string
 }
+
+func (p upgradePath) String() string { return p.caller.name + " to " + p.provider.name }
+
+func (p upgradePath) method() string { return "/" + p.provider.name + ".Calls/Echo" }
 
 func startUpgradeNetwork(t *testing.T, baseline string) *upgradeNetwork {
 	n := &upgradeNetwork{t: t, baseline: baseline, sites: map[string]*site{}}
@@ -121,8 +125,8 @@ func (n *upgradeNetwork) newSite(name string) *site {
 
 func (n *upgradeNetwork) addPath(caller, provider *site) {
 	n.paths = append(n.paths, upgradePath{
-		name:     caller.name + " to " + provider.name,
-		provider: provider.name,
+		caller:   caller,
+		provider: provider,
 		calls:    caller.addForward(provider.name + ".Calls"),
 		tunnel:   caller.addForward(provider.name+"-tunnel", "--protocol", "tcp"),
 	})
@@ -185,13 +189,13 @@ func (n *upgradeNetwork) startTraffic() (stop func()) {
 		call := func() error {
 			ctx, cancel := context.WithTimeout(n.t.Context(), clitest.Timeout)
 			defer cancel()
-			return conn.Invoke(ctx, "/"+path.provider+".Calls/Echo", wrapperspb.String("hello"), new(wrapperspb.StringValue))
+			return conn.Invoke(ctx, path.method(), wrapperspb.String("hello"), new(wrapperspb.StringValue))
 		}
 		pollUntil(n.t, clitest.Timeout, call)
 
 		uses = append(uses, func() error {
 			if err := errors.Join(call(), echoRandom(session, 1000)); err != nil {
-				return fmt.Errorf("from %s: %w", path.name, err)
+				return fmt.Errorf("from %s: %w", path, err)
 			}
 			return nil
 		})
@@ -219,6 +223,11 @@ func (n *upgradeNetwork) startTraffic() (stop func()) {
 // upgrade follows docs/upgrade.md.
 func (n *upgradeNetwork) upgrade(s *site) {
 	n.t.Logf("upgrading %s", s.name)
+	if s == n.sites["relay"] {
+		finishCalls := n.beginRelayedCalls()
+		defer finishCalls()
+	}
+
 	current := *s
 	current.binary = ""
 	current.run("config", "check")
@@ -229,6 +238,33 @@ func (n *upgradeNetwork) upgrade(s *site) {
 	}
 	await(n.t, []*site{s}, "healthy")
 	n.upgraded = append(n.upgraded, s)
+}
+
+// beginRelayedCalls opens a call through the relay from each other member that still runs the baseline. The returned
+// function checks that they complete. They also keep those connections busy, because the baseline can fail a call that
+// begins just as an idle connection breaks.
+func (n *upgradeNetwork) beginRelayedCalls() (finish func()) {
+	open := map[upgradePath]grpc.ClientStream{}
+	for _, path := range n.paths {
+		isRelayed := path.provider == n.sites["edge"] && path.caller != n.sites["relay"]
+		if !isRelayed || slices.Contains(n.upgraded, path.caller) {
+			continue
+		}
+		stream, err := dialGRPC(n.t, path.calls).NewStream(n.t.Context(), &grpc.StreamDesc{ClientStreams: true}, path.method())
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		open[path] = stream
+	}
+
+	return func() {
+		for path, stream := range open {
+			_ = stream.SendMsg(wrapperspb.String("hello")) // RecvMsg reports any error
+			if err := stream.RecvMsg(new(wrapperspb.StringValue)); err != nil {
+				n.t.Errorf("the open call from %s: %v", path, err)
+			}
+		}
+	}
 }
 
 // checkRemovals admits a guest, removes its role, grants that again and evicts it. Every server must follow each change.
