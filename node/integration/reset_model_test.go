@@ -5,7 +5,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -286,14 +285,7 @@ func (n *pathNetwork) surviveFaults(victim *testNode, fault routerFault) {
 func TestSessionBeginsAsAnIdleConnectionBreaks(t *testing.T) {
 	testenv.Long(t)
 	runPath(t, pathLayout{}, rand.New(rand.NewPCG(1, 1)), func(n *pathNetwork) {
-		go func() {
-			for conn, err := n.backend.Accept(); err == nil; conn, err = n.backend.Accept() {
-				go func() {
-					defer conn.Close()
-					_, _ = io.Copy(conn, conn)
-				}()
-			}
-		}()
+		go n.serveEcho(n.backend)
 
 		others := n.flowsOf(n.caller)
 		for round := range 300 {

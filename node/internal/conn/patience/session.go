@@ -388,6 +388,12 @@ func (s *Session) moves(f SessionFacts) bool {
 
 // recover adds what a waiting connection should do.
 func (s *Session) recover(now time.Time, f SessionFacts, expectsPeer bool, step *Step) {
+	// An idle caller does not record the break yet, so that a call that begins now gets a dial and can fail over.
+	if f.Caller && !f.Busy && !f.Attaching {
+		step.Again = earliest(step.Until, f.BrokeAt.Add(replaceTime))
+		return
+	}
+
 	w := &s.wait
 	began := w.since.IsZero()
 	broke := closedFromAfar(f) && !w.broken
@@ -409,10 +415,6 @@ func (s *Session) recover(now time.Time, f SessionFacts, expectsPeer bool, step 
 		step.Again = step.Until
 	}
 	if !f.Caller {
-		return
-	}
-	if !f.Busy && !f.Attaching { // only a call that has begun by then is worth a dial
-		step.Again = earliest(step.Until, f.BrokeAt.Add(replaceTime))
 		return
 	}
 

@@ -155,6 +155,19 @@ func TestCallBeginsAfterTheBreak(t *testing.T) {
 	}
 }
 
+// A call that begins just after the break can fail over like any other.
+func TestCallAfterTheBreakTestsAnAlternative(t *testing.T) {
+	l := newTimeline(true)
+	l.facts.Busy = false
+	l.breakAt(time.Second, Reset)
+	l.run(time.Second)
+
+	l.facts.Busy = true
+	if step := l.Next(zeroHour.Add(time.Second+replaceTime), l.facts); !step.TestAlternative {
+		t.Errorf("got %+v, want a test of another provider", step)
+	}
+}
+
 func TestAttachSuspendsTheLimit(t *testing.T) {
 	l := newTimeline(false)
 	l.breakAt(time.Second, FIN)
