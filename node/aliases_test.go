@@ -8,24 +8,16 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
 
-// go doc does not expand aliases, so the comment of each alias must link to its target. Unless the alias is rarely used,
-// the comment must also name the target's exported fields or interface methods.
+// go doc does not expand aliases, so the comment of each alias must link to its target.
+// It must also name the target's exported fields.
 func TestAliasDocs(t *testing.T) {
 	targets := map[string]any{
-		"Answer": new(Answer), "Answers": new(Answers), "Client": new(Client), "Config": new(Config),
-		"Counter": new(Counter), "DataStat": new(DataStat), "Dialer": new(Dialer), "ID": new(ID),
-		"Items": new(Items), "Joined": new(Joined), "Loaded": new(Loaded), "Mode": new(Mode),
-		"NominateRequest": new(NominateRequest), "Nomination": new(Nomination), "Picture": new(Picture),
-		"Place": new(Place), "Query": new(Query), "QueryHandler": new(QueryHandler), "Rotated": new(Rotated),
-		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
-		"AllowList": new(AllowList), "Addr": new(Addr),
+		"Config": new(Config), "ID": new(ID), "Mode": new(Mode), "Query": new(Query), "AllowList": new(AllowList), "Place": new(Place),
 	}
-	rarelyUsed := []string{"Counter", "Joined", "Nomination", "Picture", "Rotated", "Service", "Signature"}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)
 		if !spec.Assign.IsValid() { // not an alias
@@ -41,9 +33,6 @@ func TestAliasDocs(t *testing.T) {
 		if link := "[" + sel.X.(*ast.Ident).Name + "." + sel.Sel.Name + "]"; !strings.Contains(typ.Doc, link) {
 			t.Errorf("the comment of %s does not link to %s", typ.Name, link)
 		}
-		if slices.Contains(rarelyUsed, typ.Name) {
-			continue
-		}
 		for _, pattern := range docPatterns(reflect.TypeOf(target).Elem()) {
 			if !regexp.MustCompile(pattern).MatchString(typ.Doc) {
 				t.Errorf("the comment of %s does not match %s", typ.Name, pattern)
@@ -57,14 +46,6 @@ func TestAliasDocs(t *testing.T) {
 
 // docPatterns returns the regular expressions that the comment of an alias for typ must match.
 func docPatterns(typ reflect.Type) (patterns []string) {
-	if typ.Kind() == reflect.Func {
-		return []string{`\tfunc\(`}
-	}
-	if typ.Kind() == reflect.Interface {
-		for method := range typ.Methods() {
-			patterns = append(patterns, `\t`+method.Name+`\(`)
-		}
-	}
 	if typ.Kind() == reflect.Struct {
 		for _, field := range reflect.VisibleFields(typ) {
 			if field.IsExported() {

@@ -9,11 +9,19 @@ import (
 
 // An Addr is the [net.Addr] of a listener from [Node.Listen], and of both ends of its connections and of
 // those from [Node.DialContext]. Its String method returns an address that DialContext accepts, unless
-// Service is empty. Addr is an alias for [proxy.Addr] and has these fields:
-//
-//	ID      ID     // the member, authenticated by the TLS handshake
-//	Service string // empty at the end that dialed
-type Addr = proxy.Addr
+// Service is empty.
+type Addr struct {
+	ID      ID     // the member, authenticated by the TLS handshake
+	Service string // empty at the end that dialed
+}
+
+// Network returns "g2g".
+func (a Addr) Network() string { return proxy.Addr(a).Network() }
+
+// String returns ID:SERVICE. It shows the service port_80 as 80, and no service as 0.
+func (a Addr) String() string { return proxy.Addr(a).String() }
+
+func publicAddr(a proxy.Addr) net.Addr { return Addr(a) }
 
 // Listen advertises a TCP service and returns a listener for its connections. Members connect with
 // [Node.DialContext], a TCP forward or "g2g connect". No port is opened on the host. A number stands for
@@ -27,7 +35,7 @@ type Addr = proxy.Addr
 // [ErrNoPort] in client mode, and [syscall.EADDRINUSE] if the node already provides the service. When
 // the node stops, Accept returns [net.ErrClosed].
 func (n *Node) Listen(service string, allow AllowList) (net.Listener, error) {
-	return n.services.ListenFor(service, allow)
+	return n.instance().Services.ListenFor(service, allow, publicAddr)
 }
 
 // DialContext connects to a listener or TCP route of a member. It has the signature that [net/http.Transport]
@@ -52,7 +60,7 @@ func (n *Node) Listen(service string, allow AllowList) (net.Listener, error) {
 //   - [ErrUnreachable] if no provider responds, or the member does not provide the service;
 //   - [ErrBusy] if there are too many connections.
 func (n *Node) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	return n.services.DialContext(ctx, network, address)
+	return n.instance().Services.DialContext(ctx, network, address, publicAddr)
 }
 
 // CallerOf returns the member that dialed a connection from [Node.Listen], with its present roles. It

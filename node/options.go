@@ -1,30 +1,20 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	crand "crypto/rand"
-	"encoding/binary"
-	"fmt"
-	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/conn/direct"
-	"github.com/g2g-net/g2g/node/internal/conn/nat64"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
-	"github.com/g2g-net/g2g/node/internal/testaccess"
-	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 // Options connects a node to the program that embeds it. All fields are optional, and most programs
-// need only the first few. Token, Found, Setup, At and Unjoined apply only to [Start].
+// need only the first few.
 type Options struct {
 	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
 	// belong to a network. A different standing token replaces the one that the node joined with.
@@ -34,16 +24,15 @@ type Options struct {
 	// Found is the name of a network to create if the node does not yet belong to one.
 	Found string
 
-	// Log receives the node's log output. If it is nil, the output is discarded, except that a node
-	// from [Start] warns through [slog.Default] if it cannot join, is evicted or ignores an option.
-	Log    *slog.Logger
-	alerts *slog.Logger // for those warnings
+	// Log receives the node's log output. If it is nil, the output is discarded, except that the node
+	// warns through [slog.Default] if it cannot join, is evicted or ignores an option.
+	Log *slog.Logger
 
 	// Setup is called before the node starts serving. Use it to pass the node to your service
 	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
-	// network, such as [Node.Peers] and [Node.Query], fail with [ErrNoNetwork] until
-	// [Node.Entered] is closed. The node does not run until Setup returns, so wait for that channel
-	// or for events only in another goroutine. If Setup returns an error, Start fails.
+	// network, such as [Node.Peers] and [Node.Query], fail with [ErrNoNetwork], so call them
+	// once Start has returned. The node does not run until Setup returns, so wait for events only in
+	// another goroutine. If Setup returns an error, Start fails.
 	Setup func(*Node) error
 
 	// Services registers the program's gRPC services. It is called before the gossip port opens.
@@ -87,8 +76,8 @@ type Options struct {
 	Patient bool
 
 	// Items gives the node access to the application's data for replication. The node exchanges
-	// items with peers whose data signatures differ from its own. Unless signature.source is
-	// "application", the node ignores Items and logs a warning.
+	// items with peers whose data signatures differ from its own. Start fails unless
+	// signature.source is "application".
 	Items Items
 
 	// At is the registration address (host:port) of the member to join through. It overrides the
@@ -100,10 +89,6 @@ type Options struct {
 	// its membership to that token.
 	Renew func() (string, error)
 
-	// Unjoined lets Start succeed even if the node does not belong to a network. The node then
-	// waits for "g2g join" or a call to [Node.Join].
-	Unjoined bool
-
 	// NoAdmin disables the admin socket, which g2g commands need to control the running node. Other
 	// members then cannot inspect the node with --on either.
 	NoAdmin bool
@@ -112,109 +97,42 @@ type Options struct {
 	// [Version].
 	Version string
 
-	// This and the next three fields replace the system's network and randomness, mainly in tests.
+	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
+	// fails, and "g2g config view" shows the node's settings without their origins.
+	Reloader Reloader
+
+	// The remaining fields replace the network underneath the node, mainly in tests.
 	//
 	// Listen opens the node's own TCP ports. The default is [net.Listen]. To accept connections from
 	// members, use [Node.Listen] instead.
 	Listen func(network, address string) (net.Listener, error)
 
-	// Dial opens the connections that carry the node's TLS traffic. The default dials TCP. If
+	// Dial opens the connections that carry the node's TLS traffic, and must return when ctx is done.
+	// The default dials TCP. If
 	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers. With a custom Dial,
 	// connections through a relay never become direct, IPv4 addresses are not translated for NAT64, and
 	// routes cannot set MemberAddress.
-	Dial       transport.Dialer
-	customDial bool
-	dialFrom   direct.Dialer
-	hasRoute   func(netip.Addr) bool
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
 	// are passed to Dial unresolved. If both are nil, the system resolver is used.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	hosts   func() []netip.Addr
-
-	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
-	Random io.Reader
-
-	// Only tests set these; see withOverrides.
-	noResume   bool
-	tableLimit int
-
-	// This and the remaining fields serve the g2g command.
-	//
-	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
-	// fails, and "g2g config view" shows the node's settings without their origins.
-	Reloader admin.Reloader
-
-	program   restart.Program // the Reloader, if that can restart the process
-	inherited restart.Inheritance
-
-	// Standalone says that the process does nothing but run this node, so proxy.memory can be
-	// compared with the whole heap. Otherwise, the node counts only the data of calls whose receivers
-	// do not keep up, and takes a smaller share of a container's memory.
-	Standalone bool
-
-	// JoinOnly keeps the node of "g2g join" from gossiping, so that peers list it only once it is
-	// started without this option.
-	JoinOnly bool
-
-	// Stalled simulates a hung node in "g2g demo". While it returns true, the node skips its automatic
-	// heartbeats but still responds to peers.
-	Stalled func() bool
 }
 
-// withOverrides returns a copy of o with the private options that a test has set.
-func (o Options) withOverrides(test testaccess.Overrides) Options {
-	o.hosts = test.Hosts
-	o.dialFrom = test.DialFrom
-	o.hasRoute = test.HasRoute
-	o.noResume = test.NoResume
-	o.tableLimit = test.TableLimit
-	return o
-}
-
-// withDefaults returns a copy of o with defaults for the network, the source of randomness and the version.
-func (o Options) withDefaults() Options {
-	if o.Listen == nil {
-		o.Listen = o.listenOnHost
+// forInstance returns the internal form of o.
+func (o Options) forInstance() instance.Options {
+	opt := instance.Options{
+		Token: o.Token, Found: o.Found, At: o.At, Renew: o.Renew, Log: o.Log,
+		Services: o.Services, GRPCServer: o.GRPCServer, Allow: o.Allow,
+		UnaryInterceptors: o.UnaryInterceptors, StreamInterceptors: o.StreamInterceptors, StatsHandler: o.StatsHandler,
+		Patient: o.Patient, Items: o.Items, NoAdmin: o.NoAdmin, Version: cmp.Or(o.Version, Version), Release: release,
+		Listen: o.Listen, Dial: o.Dial, Resolve: o.Resolve,
 	}
-	o.customDial = o.Dial != nil
-	if !o.customDial {
-		if o.Resolve == nil {
-			o.Resolve = dialer.SystemResolver
-		}
-		o.Dial, o.dialFrom = direct.Dial, direct.DialFrom // package dialer applies the limits on dials to peers
-		o.hasRoute = nat64.SystemHasRoute
+	if o.Setup != nil {
+		opt.Setup = func(in *instance.Instance) error { return o.Setup((*Node)(in.Handle)) }
 	}
-	if o.hosts == nil {
-		o.hosts = dialer.SystemHosts()
+	if o.Reloader != nil {
+		opt.Reloader = adminReloader{o.Reloader}
 	}
-	if o.Random == nil {
-		o.Random = crand.Reader
-	}
-	if o.Version == "" {
-		o.Version = Version
-	}
-	return o
-}
-
-// listenOnHost is net.Listen with a warning if another program shares the port. It listens despite the warning, because
-// otherwise the node could not start whenever that program had started first.
-func (o Options) listenOnHost(network, address string) (net.Listener, error) {
-	if admin.SharesPort(address) {
-		o.alerts.Warn("another program also listens on this port, so its clients may reach this node instead; change one of the ports",
-			"address", address)
-	}
-	return net.Listen(network, address)
-}
-
-// newRand returns a generator that is seeded from o.Random.
-func (o Options) newRand() (*rand.Rand, error) {
-	var seed [32]byte
-	if _, err := io.ReadFull(o.Random, seed[:]); err != nil {
-		return nil, fmt.Errorf("seed random number generator: %w", err)
-	}
-	if binary.BigEndian.Uint64(seed[:]) == 0 {
-		seed[0] = 1
-	}
-	return rand.New(rand.NewChaCha8(seed)), nil
+	return opt
 }

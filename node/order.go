@@ -32,14 +32,14 @@ type Place = gossip.Place
 //
 // The order is rebuilt at the interval set by order.rebuild, and within 200 ms of a peer being
 // added or removed. Order is cheap to call. Callers must not modify the result.
-func (n *Node) Order() []Place { return n.self.Order() }
+func (n *Node) Order() []Place { return n.instance().Self.Order() }
 
 // Serving returns the peers that advertise a gRPC service, in virtual query order. As with
 // [Node.Order], the list alternates between distant and nearby peers. The argument is the full
 // service name, optionally followed by tags that the peers must have, as in "pkg.Search?zone=eu".
 //
 // The result is cached until the order changes. Callers must not modify it.
-func (n *Node) Serving(service string) []Place { return n.self.Serving(service) }
+func (n *Node) Serving(service string) []Place { return n.instance().Self.Serving(service) }
 
 // Near returns the same peers as [Node.Serving], sorted by latency group with the nearest first.
 // Peers whose RTT has not been measured come last. A connection from [Node.NewClientAllowing] prefers peers
@@ -50,4 +50,4 @@ func (n *Node) Near(service string) []Place {
 
 // OrderReplaced returns a channel that is closed when the query order next changes. Call it before
 // [Node.Order] to avoid missing a change.
-func (n *Node) OrderReplaced() <-chan struct{} { return n.self.OrderReplaced() }
+func (n *Node) OrderReplaced() <-chan struct{} { return n.instance().Self.OrderReplaced() }

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -102,10 +101,10 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 
 // snapshot returns the gossip state. It fails if the node has not joined a network or has stopped.
 func (n *Node) snapshot(ctx context.Context) (gossip.Snapshot, error) {
-	if _, err := n.self.Require(); err != nil {
+	if _, err := n.instance().Self.Require(); err != nil {
 		return gossip.Snapshot{}, err
 	}
-	return n.self.Snapshot(ctx)
+	return n.instance().Self.Snapshot(ctx)
 }
 
 func peerOf(p gossip.Peer) Peer {
@@ -141,7 +140,7 @@ func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err 
 	}
 	members = append(members, peerOf(self))
 	slices.SortFunc(members, func(a, b Peer) int { return a.ID.Compare(b.ID) })
-	complete = !s.PartialView && !s.Isolated && (s.Converged || n.life.Settled.Reached())
+	complete = !s.PartialView && !s.Isolated && (s.Converged || n.instance().Life.Settled.Reached())
 	return members, complete, nil
 }
 
@@ -160,7 +159,7 @@ type PeerList struct {
 // If some members do not answer, the list may be incomplete although the error is nil; check its
 // Coverage. AllPeers returns the same errors as [Node.Query].
 func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, error) {
-	listing, err := n.queries.List(ctx, wire.Lookup{Tags: pki.TagList(tags)})
+	listing, err := n.instance().Queries.List(ctx, wire.Lookup{Tags: pki.TagList(tags)})
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return PeerList{}, err
 	}
@@ -172,34 +171,6 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 		})
 	}
 	return list, nil
-}
-
-// A Client holds the connection state and call statistics of one peer in the node's connection
-// pool, as returned by [Node.Clients]. Counting starts when the peer is added to the pool, and
-// includes the calls that g2g itself makes. Client is an alias for [transport.Client] and has these
-// fields:
-//
-//	ID        ID                 // the peer's ID
-//	Addresses []string           // its addresses, in the order they are tried
-//	State     connectivity.State // best state among the connections to the peer
-//	Gossip    connectivity.State // state of the gossip connection; Shutdown if there is none
-//	Running   int                // calls and streams in flight
-//	Calls     uint64             // calls started
-//	Failures  uint64             // failed calls, excluding those canceled by the caller
-//	LastError string             // error of the most recent failure, if any
-//	LastUsed  time.Time          // when the peer was last called
-//	Latency   latency.Estimate   // RTT statistics; zero if not measured
-type Client = transport.Client
-
-// Clients returns the peers in the node's connection pool with their call statistics, sorted by ID.
-// A peer is removed from the pool after a minute without calls, unless gossip keeps its connection
-// open.
-func (n *Node) Clients() []Client {
-	m := n.self.Member()
-	if m == nil {
-		return nil
-	}
-	return m.Pool.Clients()
 }
 
 // Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
@@ -229,12 +200,12 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
-	return n.services.Channel(id, n.queries.AddressesOf(ctx, id)), nil
+	return n.instance().Services.Channel(id, n.instance().Queries.AddressesOf(ctx, id)), nil
 }
 
 // resolveServer returns the other member with the given name, ID or ID prefix, if it can be called.
 func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
-	id, err := n.queries.ResolveServer(ctx, peer)
+	id, err := n.instance().Queries.ResolveServer(ctx, peer)
 	if err == nil && id == n.ID() {
 		err = fmt.Errorf("%w: a node cannot dial itself; skip the member whose ID is Node.ID(), and call your implementation directly", ErrNoPort)
 	}
@@ -247,28 +218,6 @@ func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
 //
 // Ping first makes one extra call to establish the connection. That call is not passed to report.
 // If it fails, Ping returns [ErrUnreachable]. Like [Node.Dial], Ping finds peers beyond the view.
-func (n *Node) Ping(ctx context.Context, id pki.ID, count int, report func(time.Duration, error) error) error {
-	if _, err := n.self.Require(); err != nil {
-		return fmt.Errorf("ping: %w", err)
-	}
-	// Look the peer up in case it is beyond the view. Any other failure of the lookup is left to the first ping.
-	if err := n.queries.Find(ctx, id.String(), pki.Selector{}); errors.Is(err, ErrUnreachable) {
-		return fmt.Errorf("ping: %w", err)
-	}
-	if _, err := n.self.Ping(ctx, id); err != nil {
-		return nodeerr.Also(fmt.Errorf("ping: %w: %s", ErrUnreachable, nodeerr.Plain(err)), err)
-	}
-	guardedReport := func(rtt time.Duration, pingErr error) (err error) {
-		defer n.panics.Catch("Ping callback", &err)
-		return report(rtt, pingErr)
-	}
-	for range count {
-		callCtx, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
-		rtt, err := n.self.Ping(callCtx, id)
-		cancel()
-		if err := guardedReport(rtt, err); err != nil {
-			return err
-		}
-	}
-	return nil
+func (n *Node) Ping(ctx context.Context, id ID, count int, report func(time.Duration, error) error) error {
+	return n.instance().Ping(ctx, id, count, report)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
@@ -14,6 +13,17 @@ import (
 
 // ErrIncomplete is returned by [Node.Query], with the result, if an answer is missing or is an error.
 var ErrIncomplete = fanout.ErrIncomplete
+
+// A QueryHandler receives a query's payload and returns this node's answer:
+//
+//	err := n.HandleQuery("echo", node.Allow("role:ops"), func(_ context.Context, payload []byte) ([]byte, error) {
+//		return payload, nil
+//	})
+//
+// The answer is limited to 1 MiB. If the handler returns an error, the sender receives its text in the Error field of a
+// [fanout.Answer]. Handlers are called concurrently and must return promptly once ctx is done, which happens when the
+// query's budget expires. A late result is discarded.
+type QueryHandler func(ctx context.Context, question []byte) ([]byte, error)
 
 // HandleQuery registers h as the handler for queries with the given name, from the members that the
 // list allows. The list also applies to this node. The name is [fanout.AnyName] or one that
@@ -26,32 +36,25 @@ var ErrIncomplete = fanout.ErrIncomplete
 //
 // A node forwards queries to its peers even if it has no handler for them.
 func (n *Node) HandleQuery(name string, allow AllowList, h QueryHandler) error {
-	return n.queries.Handle(name, allow, h)
+	return n.instance().Queries.Handle(name, allow, fanout.Handler(h))
 }
 
 // HandleSignedQuery is [Node.HandleQuery] with a list of IDs. It returns [ErrInvalid] if there are none.
-func (n *Node) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
+func (n *Node) HandleSignedQuery(name string, h QueryHandler, from ...ID) error {
 	if len(from) == 0 {
 		return fmt.Errorf("%w: the handler for query %q names no sender; pass IDs, or call HandleQuery with an allow list", ErrInvalid, name)
 	}
 	return n.HandleQuery(name, Allow(lists.Map(from, pki.ID.String)...), h)
 }
 
-// SetQueryHandlers serves the g2g command, which reloads its handlers with it. It atomically replaces
-// the handlers of the previous call with h, for each name in allow and behind [Node.AuthorizeQuery].
-// It fails like [Node.HandleQuery], and then changes nothing.
-func (n *Node) SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error {
-	return n.queries.SetHandlers(allow, h)
-}
-
 // AuthorizeQuery is like [Node.AuthorizeBroadcast] for a query, given the context of its handler.
 // Unless the list allows everyone, the query must also be signed and not repeated, as for
 // [Node.HandleQuery]. A handler can call it more than once, for example after it has waited.
-func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error {
+func (n *Node) AuthorizeQuery(ctx context.Context, allow AllowList) error {
 	if err := membership.CheckList(allow); err != nil {
 		return err
 	}
-	return n.queries.Authorize(ctx, allow)
+	return n.instance().Queries.Authorize(ctx, allow)
 }
 
 // Query runs q on this node and on every other server-mode member, or on a sample of them if
@@ -72,8 +75,8 @@ func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 //   - [ErrInvalid] if q is invalid;
 //   - [ErrRefused] if this node is no longer a member;
 //   - [ErrBusy], with the partial result, if overload kept the query from finishing in time.
-func (n *Node) Query(ctx context.Context, q Query) (r Answers, err error) {
-	return n.queries.Query(ctx, q)
+func (n *Node) Query(ctx context.Context, q Query) (fanout.Result, error) {
+	return n.instance().Queries.Query(ctx, q)
 }
 
 // SenderFrom returns the member that started a query, given the context of its handler. It reports
@@ -87,6 +90,8 @@ func SenderFrom(ctx context.Context) (Caller, bool) {
 	return Caller{ID: chain.Subject().ID(), Mode: chain.Mode(), Roles: queries.SenderRoles(ctx)}, true
 }
 
-// CheckQuerySender is like [Node.CheckSender] for the sender of a query, given the context of its
-// handler. It returns nil if [SenderFrom] does not know the sender.
-func (n *Node) CheckQuerySender(ctx context.Context) error { return n.queries.CheckSender(ctx) }
+// CheckQuerySender returns an error if the sender of a query has lost its membership since the query arrived, or
+// [ErrEvictedID]. Pass it the context of the handler. It returns nil if [SenderFrom] does not know the sender.
+func (n *Node) CheckQuerySender(ctx context.Context) error {
+	return n.instance().Queries.CheckSender(ctx)
+}

@@ -25,15 +25,15 @@ type Grant struct {
 // requested effect, for example because a higher ancestor has decided. To give roles to members as they
 // join, set them in the request to [Node.Nominate].
 func (n *Node) SetRoles(ctx context.Context, g Grant) error {
-	return n.evictor.SetRolesAndLog(ctx, access.RoleRequest{Peer: g.Peer, Token: g.Token, Roles: g.Roles, MayGrant: g.MayGrant})
+	return n.instance().Evictor.SetRolesAndLog(ctx, access.RoleRequest{Peer: g.Peer, Token: g.Token, Roles: g.Roles, MayGrant: g.MayGrant})
 }
 
 // AwaitRoles blocks while an allow list in the configuration or in Options.Allow names a role, and the
 // node has not fetched the grants that it missed while it was stopped. That takes a member at most 10 s.
 // Until then the node is not ready, and calls to such a list wait or go to another provider.
 func (n *Node) AwaitRoles(ctx context.Context) error {
-	if !n.services.AwaitsRoles() {
+	if !n.instance().Services.AwaitsRoles() {
 		return nil
 	}
-	return n.self.AwaitRoles(ctx)
+	return n.instance().Self.AwaitRoles(ctx)
 }

@@ -332,7 +332,6 @@ func (n *accessNetwork) programWays() []way {
 		{name: "NewClientAllowing for a service", send: n.caller(valueOf(n.program.NewClientAllowing("g2g:///peer.Go", trusted))(t), "peer.Go")},
 		{name: "NewClientAllowing for an application", send: n.caller(valueOf(n.program.NewClientAllowing("g2g:///grpc-app/peer-app", trusted))(t), "any.Service")},
 		{name: "DialOptions for a service", send: n.caller(valueOf(grpc.NewClient("g2g:///peer.Go", options...))(t), "peer.Go")},
-		{name: "DialAllowing for a member", send: n.caller(valueOf(n.program.DialAllowing(ctx, "peer", trusted))(t), "peer.Go")},
 		{name: "DialContext for a role", send: writer(n.program.DialContext, "role:trusted:listener")},
 	}
 }

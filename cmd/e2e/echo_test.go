@@ -56,7 +56,7 @@ func echoRun(dir string) error {
 	l := &echoLoad{certificates: map[string]bool{}, connections: map[string]bool{}}
 	setup := func(n *node.Node) error { l.node = n; return nil }
 	lists := map[string]node.AllowList{"*": node.Allow("*")}
-	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Allow: lists, Setup: setup, Unjoined: true})
+	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Allow: lists, Setup: setup})
 	if err != nil {
 		return err
 	}

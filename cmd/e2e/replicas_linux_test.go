@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,10 +17,11 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"google.golang.org/grpc/peer"
+
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node"
-	balancer "github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -31,7 +33,7 @@ func TestCallsSurviveReplicas(t *testing.T) {
 	testenv.Long(t)
 	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
 	r := newReplicas(t, 6)
-	plain := r.callers(balancer.ServiceConfig)
+	plain := r.callers(`{"loadBalancingConfig":[{"g2g_query_order":{}}]}`)
 	retrying := r.callers(retryUnavailable)
 	r.rotate(time.Now().Add(quarter / 2))
 	r.beginPhase("with revoke")
@@ -69,7 +71,7 @@ func TestCallsSurviveReplicas(t *testing.T) {
 	}
 }
 
-const retryUnavailable = `{"loadBalancingConfig":[{"` + balancer.Policy + `":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
+const retryUnavailable = `{"loadBalancingConfig":[{"g2g_query_order":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
 	"maxAttempts":5,"initialBackoff":"0.01s","maxBackoff":"0.1s","backoffMultiplier":2,"retryableStatusCodes":["UNAVAILABLE"]}}]}`
 
 // replicas are processes that serve test.Echo, and a node in this process that calls it.
@@ -125,17 +127,20 @@ func (r *replicas) beginPhase(phase string) {
 
 // mostCalled returns the process that received most of the latest calls.
 func (r *replicas) mostCalled(callers ...*callers) *site {
-	calls := map[node.ID]int{}
+	calls := map[string]int{}
 	for _, c := range callers {
 		c.mu.Lock()
 		for _, e := range c.calls[max(0, len(c.calls)-40):] {
-			calls[e.peer]++
+			calls[e.address]++
 		}
 		c.mu.Unlock()
 	}
 	called := map[string]int{}
 	for _, p := range r.own.Near("test.Echo") {
-		called[p.Name] = calls[p.ID]
+		called[p.Name] = calls[p.Addresses[0]]
+	}
+	if slices.Max(slices.Collect(maps.Values(called))) == 0 {
+		r.t.Fatalf("no provider has the address of a call: %v", calls)
 	}
 	return slices.MaxFunc(r.sites, func(a, b *site) int { return cmp.Compare(called[a.name], called[b.name]) })
 }
@@ -171,10 +176,10 @@ type callers struct {
 }
 
 type endedCall struct {
-	peer  node.ID // picked for the last attempt
-	phase int32   // in which it ended
-	took  time.Duration
-	err   error
+	address string // of the provider of the last attempt
+	phase   int32  // in which it ended
+	took    time.Duration
+	err     error
 
 	committed bool // the response had begun, after which gRPC does not retry
 }
@@ -201,10 +206,12 @@ func (r *replicas) callers(serviceConfig string) *callers {
 
 func (c *callers) call(phase *atomic.Int32) {
 	var e endedCall
-	ctx := balancer.WithPicked(context.Background(), func(peer node.ID) { e.peer = peer })
 	began := time.Now()
 	var header metadata.MD
-	e.err = c.conn.Invoke(ctx, echoUnary, durationpb.New(20*time.Millisecond), new(durationpb.Duration), grpc.Header(&header))
+	var provider peer.Peer
+	request := durationpb.New(20 * time.Millisecond)
+	e.err = c.conn.Invoke(context.Background(), echoUnary, request, new(durationpb.Duration), grpc.Header(&header), grpc.Peer(&provider))
+	e.address = fmt.Sprint(provider.Addr)
 	e.phase, e.took, e.committed = phase.Load(), time.Since(began), len(header) > 0
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -115,7 +115,7 @@ func (d configGenerator) generators() map[string]func() string {
 	id := clitest.FakeID(1)
 	return map[string]func() string{
 		"name":     oneOf("a", "0", "a..b", strings.Repeat("n", config.MaxNameLength)),
-		"services": list(config.MaxServices, func(i int) string { return d.sinks[i] }),
+		"services": list(config.MaxSeeds, func(i int) string { return d.sinks[i] }),
 		"tags":     list(pki.MaxTags, func(i int) string { return fmt.Sprintf("k%02d=é%010d", 63-i, i) }),
 		"gossip.advertise": list(config.MaxAdvertise, func(i int) string { // never dialed, because the node has no peers
 			return strings.Repeat(strings.Repeat("h", 60)+".", d.IntN(3)) + fmt.Sprintf("h%d.invalid:65535", i)

@@ -16,7 +16,8 @@ var groups = []string{"subsystem", "core", "call", "query", "conn", "trust", "da
 // includes the packages below it, except for node.
 var diagram = [][]string{
 	{"cmd", "tui"},
-	{"node"},
+	{"node/host", "node"},
+	{"node/internal/instance"},
 	{"node/admin"},
 	{"node/internal/subsystem"},
 	{"node/internal/core"},
@@ -28,8 +29,8 @@ var diagram = [][]string{
 	{"node/internal/base", "proto", "pki"},
 }
 
-// ungrouped lists the only packages directly under node/internal. They serve tests.
-var ungrouped = []string{"node/internal/testaccess", "node/internal/testhook", "node/internal/testutil"}
+// ungrouped lists the only packages directly under node/internal. The first wires the groups, and the others serve tests.
+var ungrouped = []string{"node/internal/instance", "node/internal/testhook", "node/internal/testutil"}
 
 // layers assigns each package to a layer. The groups alone cannot order the packages, because released ones lie
 // between the members of a group. A package may import only its own subpackages and those in lower layers.
@@ -41,7 +42,6 @@ var layers = map[string]int{
 	"node/internal/base/chans":        0,
 	"node/internal/base/errno":        0,
 	"node/internal/base/interim":      0,
-	"node/internal/base/linked":       0,
 	"node/internal/base/lists":        0,
 	"node/internal/base/meter":        0,
 	"node/internal/base/panics":       0,
@@ -115,13 +115,13 @@ var layers = map[string]int{
 	"node/internal/core/lifecycle":    ioLayer + 2,
 	"node/internal/core/driver":       ioLayer + 3,
 	"node/internal/core/membership":   ioLayer + 4,
-	"node/client":                     subsystem,
 	"node/internal/subsystem":         subsystem,
 	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
-	"node/internal/testaccess":        subsystem + 2,
+	"node/preflight":                  subsystem + 1,
+	"node/internal/instance":          subsystem + 2,
 	"node":                            api,
+	"node/host":                       api,
 	"node/monitor":                    api,
-	"node/preflight":                  api,
 	"tui":                             api,
 	"cmd/internal/cli":                api + 1,
 	"cmd/internal/clitest":            api + 1,
@@ -153,16 +153,17 @@ var importers = map[string][]string{
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// Only tests set the switches, and only these packages read them.
 	"node/internal/testhook": {"node/view"},
-	// Only tests register with this one, and only node reads it.
-	"node/internal/testaccess": {"node"},
+	// These are the interfaces to a running node.
+	"node/internal/instance": {"node", "node/host", "node/monitor", "node/nodetest"},
+	"node/host":              {"cmd/internal/local", "cmd/internal/serve", "cmd/internal/demo"},
 	// The subsystems share types with the admin server through node/internal/core.
-	"node/admin": {"node", "node/monitor", "node/internal/testaccess", "cmd/"},
+	"node/admin": {"node", "node/host", "node/monitor", "node/internal/instance", "cmd/"},
 	// The simulator is not part of a node.
 	"node/sim": {"cmd/internal/sim"},
 	// cli needs only node's error values. Commands that do not run a node use the admin socket.
 	"node": {
 		"cmd/internal/cli", "cmd/internal/local", "cmd/internal/serve", "cmd/internal/demo",
-		"node/nodetest", "node/example", "node/example/",
+		"node/host", "node/monitor", "node/nodetest", "node/example", "node/example/",
 	},
 	// A program that embeds a node does not get what this one needs, unless it asks for it.
 	"node/monitor": {"cmd/internal/serve"},
@@ -180,7 +181,7 @@ var restrictedModules = map[string][]string{
 var testOnly = []string{"cmd/internal/clitest", "node/internal/testutil", "node/testenv", "tui/ptytest"}
 
 // stable lists the packages with a stable API that the neighbors example may import. Users copy it.
-var stable = []string{"node", "node/client", "node/config", "node/fanout", "node/nodetest", "pki"}
+var stable = []string{"node", "node/config", "node/fanout", "node/nodetest", "pki"}
 
 const neighbors = "node/example/neighbors"
 

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/dataset"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/sim"
@@ -68,7 +68,7 @@ var userLimits = []limitGroup{
 	}},
 	{"Tokens and certificates", []limit{
 		{"Maximum token lifetime", pki.MaxTokenLife, ""},
-		{"Lifetime of the tokens printed by `g2g init`", node.FirstTokenLife, ""},
+		{"Lifetime of the tokens printed by `g2g init`", host.FirstTokenLife, ""},
 		{"Uses per token", pki.MaxUses, ""},
 		{"Maximum standing token lifetime", pki.MaxStandingLife, ""},
 		{"Size of a token label", pki.MaxLabel, "bytes"},
@@ -89,7 +89,7 @@ var userLimits = []limitGroup{
 		{"Grants in a network, one for each signer and member or token", 4096, ""},
 	}},
 	{"Registration", []limit{
-		{"Join timeout", node.JoinTimeout, ""},
+		{"Join timeout", host.JoinTimeout, ""},
 		{"Registrations per second from one address", transport.RegistrationRate, ""},
 		{"Burst of registrations from one address", transport.RegistrationBurst, ""},
 		{"Registrations per second from all addresses", transport.RegistrationRateInAll, ""},

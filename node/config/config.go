@@ -20,9 +20,9 @@ const FileName = "g2g.toml"
 // MaxNameLength is the maximum length of a node name, in bytes.
 const MaxNameLength = 63
 
-// MaxServices and MaxAdvertise are the maximum numbers of seed addresses and advertised addresses.
+// MaxSeeds and MaxAdvertise are the maximum numbers of seed addresses and advertised addresses.
 const (
-	MaxServices  = 64
+	MaxSeeds     = 64
 	MaxAdvertise = 16
 )
 
@@ -33,7 +33,7 @@ const (
 // start from [Default] or [Load]. This package always represents an empty list as nil.
 type Config struct {
 	Name      string   // human-readable node name; need not be unique
-	Services  []string // seed addresses, as host:port
+	Seeds     []string // seed addresses, as host:port
 	Tags      []string // labels for this node, as key=value
 	Gossip    Gossip
 	Register  Register

@@ -87,12 +87,12 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
-		Path: "services", Flag: "seed", renamed: "seeds", Type: Addresses, Live: true, most: MaxServices,
+		Path: "services", Flag: "seed", renamed: "seeds", Type: Addresses, Live: true, most: MaxSeeds,
 		Rule: "up to 64 host:port addresses. " + addressRule,
 		Doc: "The node's seed addresses. A seed address is an address that always leads to some member of the " +
 			"network, such as a DNS name or a load balancer. Nodes dial seed addresses to discover each other, " +
 			"and advertise them to their peers.",
-		field: func(c *Config) any { return &c.Services }, check: checkAddress,
+		field: func(c *Config) any { return &c.Seeds }, check: checkAddress,
 	},
 	{
 		Path: "tags", Flag: "tag", Type: Tags, Live: true, most: pki.MaxTags,

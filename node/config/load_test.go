@@ -66,7 +66,7 @@ func TestLoadPrecedence(t *testing.T) {
 	}
 	config := Default()
 	config.Name = "from-file"
-	config.Services = []string{"a:1", "b:2"}
+	config.Seeds = []string{"a:1", "b:2"}
 	config.Gossip = Gossip{":11", []string{"a:1", "[::1]:2"}, 2 * time.Second}
 	config.Register.Listen = "127.0.0.1:22"
 	config.Log.Level = "warn"
@@ -265,7 +265,7 @@ func TestAddressesAreNormalized(t *testing.T) {
 		"[[forward]]\nservice = 'p.A'\nlisten = 'localhost:9100'\n")
 	loaded, err := LoadFile(file)
 	c := loaded.Config
-	if err != nil || c.Services[0] != "mesh.example:7401" || c.Gossip.Listen != "[::1]:0" || c.Routes[0].Address != "localhost:1" || c.Forwards[0].Address != "127.0.0.1:9100" {
+	if err != nil || c.Seeds[0] != "mesh.example:7401" || c.Gossip.Listen != "[::1]:0" || c.Routes[0].Address != "localhost:1" || c.Forwards[0].Address != "127.0.0.1:9100" {
 		t.Errorf("got %+v, %v; want addresses in canonical form", c, err)
 	}
 }
@@ -275,8 +275,8 @@ func TestApplyCopiesLists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	layer.Apply(Default()).Services[0] = "changed"
-	if got := layer.Apply(Default()).Services[0]; got != "a:1" {
+	layer.Apply(Default()).Seeds[0] = "changed"
+	if got := layer.Apply(Default()).Seeds[0]; got != "a:1" {
 		t.Errorf("changing the result of Apply changed the layer: got %q, want \"a:1\"", got)
 	}
 }

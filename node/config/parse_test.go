@@ -25,7 +25,7 @@ listen = """:0"""
 `
 	want := Default()
 	want.Name = "alpha"
-	want.Services = []string{"a:1", "b:2"}
+	want.Seeds = []string{"a:1", "b:2"}
 	want.Gossip.Interval = 90 * time.Second
 	want.Register.Listen = ":0"
 	want.Stale = Stale{Strict: true}
@@ -192,7 +192,7 @@ func TestParseLimitsTheNumberOfErrors(t *testing.T) {
 // Parsing the template of a configuration reproduces it, even if its values are invalid or need escapes.
 func TestTemplateRoundTrip(t *testing.T) {
 	random := rand.New(rand.NewSource(1))
-	configs := []Config{Default(), {}, {Name: "quote\"back\\slash\tnew\nline\x00\x7fé日", Services: []string{"", "\"", ","}}}
+	configs := []Config{Default(), {}, {Name: "quote\"back\\slash\tnew\nline\x00\x7fé日", Seeds: []string{"", "\"", ","}}}
 	for range 200 {
 		configs = append(configs, randomConfig(random))
 	}
@@ -302,7 +302,7 @@ func TestTemplate(t *testing.T) {
 func TestTemplateOmitsDefaults(t *testing.T) {
 	c := Default()
 	c.Name = "alpha"
-	c.Services = []string{"a:1"}
+	c.Seeds = []string{"a:1"}
 	var got []string
 	for line := range strings.Lines(string(Template(c))) {
 		line = strings.TrimSpace(line)

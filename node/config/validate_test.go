@@ -43,9 +43,9 @@ func TestValidate(t *testing.T) {
 			`gossip.advertise[1] = "b": not in host:port format; valid values: up to 16` + wantAddress},
 		{"advertise most", func(c *Config) { c.Gossip.Advertise = hosts(16) }, ""},
 		{"advertise many", func(c *Config) { c.Gossip.Advertise = hosts(17) }, `gossip.advertise: too many addresses (17); valid values: up to 16` + wantAddress},
-		{"services most", func(c *Config) { c.Services = hosts(64) }, ""},
-		{"services many", func(c *Config) { c.Services = hosts(65) }, `services: too many addresses (65); valid values: up to 64` + wantAddress},
-		{"services twice", func(c *Config) { c.Services = []string{"a:1", "b:1", "a:1"} }, `services[2] = "a:1": duplicate entry; valid values: up to 64` + wantAddress},
+		{"services most", func(c *Config) { c.Seeds = hosts(64) }, ""},
+		{"services many", func(c *Config) { c.Seeds = hosts(65) }, `services: too many addresses (65); valid values: up to 64` + wantAddress},
+		{"services twice", func(c *Config) { c.Seeds = []string{"a:1", "b:1", "a:1"} }, `services[2] = "a:1": duplicate entry; valid values: up to 64` + wantAddress},
 		{"interval short", func(c *Config) { c.Gossip.Interval = 99 * time.Millisecond }, `gossip.interval = "99ms": too short; valid values: 100ms to 1h`},
 		{"interval shortest", func(c *Config) { c.Gossip.Interval = 100 * time.Millisecond }, ""},
 		{"interval longest", func(c *Config) { c.Gossip.Interval = time.Hour }, ""},
@@ -142,7 +142,7 @@ func passages(texts ...string) (list []Passage) {
 // Of the errors for 40 empty addresses, Validate lists the first maxErrors and counts the rest.
 func TestValidateLimitsTheNumberOfErrors(t *testing.T) {
 	c := Default()
-	c.Services = make([]string, 40)
+	c.Seeds = make([]string, 40)
 	lines := strings.Split(errorText(c.Validate()), "\n")
 	if len(lines) != maxErrors+1 || lines[maxErrors] != "and 8 more errors" {
 		t.Errorf("got %d lines ending with %q, want maxErrors and a count of 8 more", len(lines), lines[len(lines)-1])

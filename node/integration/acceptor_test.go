@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/wire"
@@ -101,7 +100,7 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
 		n1 := nw.joinServer(1, founder)
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		nw.settle()
 		memberRecord := wire.Envelope(n1.parts.Self.Contact().Sealed) // public: any Registration port hands it out
 		foreigner := nw.foreignFounder(founder)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -93,7 +94,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 		m.delegate.granted = m.child != nil
 		m.converge()
 		m.setRole(m.delegate, m.delegate, true)
-		m.child = m.admit("child", m.delegate, gossip.NominateRequest{Mode: pki.Client, Roles: modelRole})
+		m.child = m.admit("child", m.delegate, node.NominateRequest{Mode: pki.Client, Roles: modelRole})
 		return removal(m)
 	}
 }
@@ -101,7 +102,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 // changeRoles runs a request to change roles on operator, and adds its result to the trace. The faults can leave
 // no server to confirm a removal, which must apply all the same.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
-	done, err := operator.parts.Admin.ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
+	done, err := operator.parts.Admin().ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
 	return unlessApplied(err)
 }
@@ -122,7 +123,7 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 
 // rule evicts or vouches on the first member.
 func (m *removalModel) rule(req gossip.RuleRequest) report.Ruled {
-	done, err := m.first.parts.Admin.Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
+	done, err := m.first.parts.Admin().Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
 	testutil.NoError(m.t, unlessApplied(err))
 	return done

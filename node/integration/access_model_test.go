@@ -131,7 +131,7 @@ func (m *accessModel) at(x *modelMember) operatorAt {
 }
 
 // issue returns a new token, unless a table is full or the founder key has narrowed the issuer.
-func (m *accessModel) issue(issuer *modelMember, req gossip.NominateRequest) (token pki.Token, ok bool) {
+func (m *accessModel) issue(issuer *modelMember, req node.NominateRequest) (token pki.Token, ok bool) {
 	token, _, err := issuer.Nominate(context.Background(), req)
 	narrowed := m.founder != nil && errors.Is(err, gossip.ErrNotAbove)
 	if !m.isFull(err) && !narrowed {
@@ -247,7 +247,7 @@ func (m *accessModel) admit() {
 		m.note("%s joins as a root", m.members[len(m.members)-1].name)
 		return
 	}
-	req := gossip.NominateRequest{Mode: pki.Server, Life: 24 * time.Hour, Standing: m.random.IntN(3) == 0}
+	req := node.NominateRequest{Mode: pki.Server, Life: 24 * time.Hour, Standing: m.random.IntN(3) == 0}
 	if m.random.IntN(5) == 0 {
 		req.Mode = pki.Client
 	}
@@ -397,7 +397,7 @@ func (m *accessModel) change(target *modelMember) {
 // checkListing calls every running server with the credentials of each node that is listed as evicted, and checks that
 // the server refuses the call.
 func (m *accessModel) checkListing() {
-	audit := testutil.Must(m.pick(m.isActive).parts.Admin.Audit(context.Background(), true))
+	audit := testutil.Must(m.pick(m.isActive).parts.Admin().Audit(context.Background(), true))
 	for _, x := range m.members {
 		if !slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool {
 			listed := v.Status == access.Enforced || v.Status == access.Unverified

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -115,7 +116,7 @@ func (m *accessModel) changeRoles() {
 // replaceToken has a pod switch to a new standing token of the first member.
 func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 	root := m.members[0]
-	token, issued := m.issue(root, gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
+	token, issued := m.issue(root, node.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
 	if !issued {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -39,7 +39,7 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
 		n1 := nw.joinServer(1, founder)
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		nw.settle()
 		mallory, foreigner := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.foreignFounder(founder)
 		joiner := nw.startUnjoined(2)
@@ -93,7 +93,7 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
 		n1 := nw.joinServer(1, founder)
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		nw.settle()
 		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		joiner := nw.startUnjoined(2)
@@ -161,7 +161,7 @@ func TestJoinerSkipsUnresponsiveAddresses(t *testing.T) {
 		defer noHandshake.Close()
 		mallory := nw.admittedAttacker("10.0.9.2", founder, pki.Server)
 		noWelcome := mallory.serve(&silentAcceptor{})
-		token := founder.newToken(gossip.NominateRequest{Addresses: []string{noHandshake.Addr().String(), noWelcome,
+		token := founder.newToken(node.NominateRequest{Addresses: []string{noHandshake.Addr().String(), noWelcome,
 			founder.Info().Register}})
 		joiner := nw.startUnjoined(1)
 		began := time.Now()
@@ -191,7 +191,7 @@ func TestJoinRetriesWhenRateLimited(t *testing.T) {
 		founder := nw.startFounder()
 		joiner := nw.newNode(1)
 		joiner.start()
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		// Another client at the joiner's IP address uses up the burst of that address.
 		neighbor := nw.unauthenticatedAttacker("10.0.0.2", founder)
 		for range transport.RegistrationBurst {

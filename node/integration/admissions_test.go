@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
@@ -26,7 +27,7 @@ import (
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
 func (tn *testNode) admissions(peer string) report.Admissions {
-	return testutil.Must(tn.parts.Admin.Admissions(context.Background(), peer))
+	return testutil.Must(tn.parts.Admin().Admissions(context.Background(), peer))
 }
 
 // A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
@@ -37,7 +38,7 @@ func TestAbsentMember(t *testing.T) {
 		ctx := context.Background()
 		nodes := nw.startServers(2)
 		root, sibling := nodes[0], nodes[1]
-		laptop := testutil.Must(nw.joinWithToken(2, root.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		laptop := testutil.Must(nw.joinWithToken(2, root.newToken(node.NominateRequest{Mode: pki.Client}).Reveal(), root))
 		id := laptop.ID()
 		nw.advance(5 * time.Second)
 		laptop.kill()
@@ -106,7 +107,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 			log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 			defer log.Close()
-			root.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
+			root.editOptions = func(o *instance.Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
 
 			// The pod joined with a standing token, so it left no claim, and the root no longer knows it.
@@ -121,14 +122,14 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 
 			// The root reaches no peer, so revoking the token needs Force.
-			if _, err := root.parts.Admin.Rule(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
+			if _, err := root.parts.Admin().Rule(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
-			if ruled := testutil.Must(root.parts.Admin.Rule(ctx, revoke)); len(ruled.Warnings) != 2 {
+			if ruled := testutil.Must(root.parts.Admin().Rule(ctx, revoke)); len(ruled.Warnings) != 2 {
 				t.Errorf("forced revocation: got warnings %q, want 2", ruled.Warnings)
 			}
-			if testutil.Must(root.parts.Admin.Audit(ctx, true)).Gap == "" {
+			if testutil.Must(root.parts.Admin().Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
 			}
 
@@ -147,7 +148,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
-		token := nodes[1].newToken(gossip.NominateRequest{})
+		token := nodes[1].newToken(node.NominateRequest{})
 		nodes[0].evictAndWait(nodes[1], nodes[0])
 		nw.waitFor(time.Minute, "the node learns of its eviction", func() bool { return nodes[1].gossipSnapshot().Evicted != "" })
 		late, err := nw.joinWithToken(2, token.Reveal(), nodes[1])
@@ -156,7 +157,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		}
 		byFounderKey := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
-			if _, err := nodes[1].parts.Admin.Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
+			if _, err := nodes[1].parts.Admin().Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
 			}
 		}
@@ -176,7 +177,7 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nodes := []*testNode{root, target, child, stolen}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
-		rule := root.parts.Admin.Rule
+		rule := root.parts.Admin().Rule
 		plan := testutil.Must(rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
@@ -210,7 +211,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(root.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -31,7 +32,7 @@ func (l *logCapture) Write(b []byte) (int, error) {
 
 // attach makes a node write its log to l.
 func (l *logCapture) attach(tn *testNode) {
-	tn.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
+	tn.editOptions = func(o *instance.Options) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
 }
 
 // want checks that exactly count lines of the log match all the patterns, in the given order within the line.

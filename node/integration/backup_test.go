@@ -36,7 +36,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 func (tn *testNode) onlineBackup() []byte {
 	tn.nw.t.Helper()
 	archive := &slowArchive{nw: tn.nw}
-	testutil.NoError(tn.nw.t, tn.parts.Admin.Backup(context.Background(), archive, admin.BackupOptions{}))
+	testutil.NoError(tn.nw.t, tn.parts.Admin().Backup(context.Background(), archive, admin.BackupOptions{}))
 	return archive.Bytes()
 }
 
@@ -92,7 +92,7 @@ func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, len(nodes)-1)
 		nw.waitForSamples(5*time.Minute, nodes, total)
 		nodes = append(nodes, nw.joinServer(9, n1))
-		testutil.Must(n1.ClearData(ctx, false)) // this also deletes the samples that n1 loaded after the backup
+		testutil.Must(n1.parts.Admin().ClearData(ctx, false)) // this also deletes the samples that n1 loaded after the backup
 		nw.waitForSamples(5*time.Minute, nodes, 0)
 		stopAll(nodes)
 	})
@@ -106,9 +106,9 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 		ctx := context.Background()
 		founder := nw.startFounder()
 		n1 := nw.joinServer(1, founder)
-		used, revoked := n1.newToken(gossip.NominateRequest{}), n1.newToken(gossip.NominateRequest{Uses: 3})
+		used, revoked := n1.newToken(node.NominateRequest{}), n1.newToken(node.NominateRequest{Uses: 3})
 		archive := n1.onlineBackup()
-		later := n1.newToken(gossip.NominateRequest{})
+		later := n1.newToken(node.NominateRequest{})
 		join := func(i int, token pki.Token) error {
 			joiner := nw.startUnjoined(i)
 			defer joiner.stop()
@@ -133,7 +133,7 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 				t.Errorf("joining with token %d returned %v, and the peer lists it as %+v", i, err, founder.nomination(token.ID()))
 			}
 		}
-		fresh := n1.newToken(gossip.NominateRequest{Uses: 2})
+		fresh := n1.newToken(node.NominateRequest{Uses: 2})
 		testutil.NoError(t, join(9, fresh))
 		nw.settle()
 		testutil.NoError(t, join(10, fresh))
@@ -202,7 +202,7 @@ func TestBackupOnAFullDisk(t *testing.T) {
 		defer undo()
 		full.Store(true)
 		for _, want := range []error{node.ErrNoRoom, nil} {
-			err := founder.parts.Admin.Backup(context.Background(), io.Discard, admin.BackupOptions{})
+			err := founder.parts.Admin().Backup(context.Background(), io.Discard, admin.BackupOptions{})
 			if diskError := founder.status().GetDiskError(); !errors.Is(err, want) || diskError == "" {
 				t.Errorf("got the error %v and the status %q, want %v and a disk error", err, diskError, want)
 			}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -37,7 +36,7 @@ func TestBroadcastReachesEachOnce(t *testing.T) {
 		n1, n2 := nw.joinServer(1, founder), nw.joinServer(2, founder)
 		client := nw.newNode(3)
 		client.start()
-		if _, err := client.Join(context.Background(), founder.newToken(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
+		if _, err := client.Join(context.Background(), founder.newToken(node.NominateRequest{Mode: pki.Client}), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1, n2}, 2)

@@ -20,7 +20,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -103,20 +104,21 @@ func staticTLS(b *testing.B) *tls.Config {
 
 // benchNode runs a node on loopback until the benchmark ends. A node named "far" founds a network, and any other starts
 // unjoined.
-func benchNode(b *testing.B, name string, opt node.Options, change func(*config.Config)) *node.Node {
+func benchNode(b *testing.B, name string, opt instance.Options, change func(*config.Config)) *host.Node {
 	b.Helper()
 	dir := b.TempDir()
 	c := config.Default()
 	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
 	change(&c)
 	if name == "far" {
-		if _, err := node.Found(dir, c, "bench"); err != nil {
+		if _, err := host.Found(dir, c, "bench"); err != nil {
 			b.Fatal(err)
 		}
 	}
 	opt.NoAdmin = true
 	opt.Unjoined = true
-	n, err := node.Start(b.Context(), dir, c, opt)
+	opt.Release = node.Version
+	n, err := instance.Start(b.Context(), dir, c, opt)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -125,7 +127,7 @@ func benchNode(b *testing.B, name string, opt node.Options, change func(*config.
 			b.Error(err)
 		}
 	})
-	return n
+	return &host.Node{Node: (*node.Node)(n.Handle)}
 }
 
 // A benchWay is one way to call a service.
@@ -142,14 +144,14 @@ func benchWays(b *testing.B) []benchWay {
 	mutualTLS := credentials.NewTLS(staticTLS(b))
 	plaintext := insecure.NewCredentials()
 	backend := benchServer(b, plaintext)
-	withOwnService := node.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
+	withOwnService := instance.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
 	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
 		c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: config.Allow("*")}}
 	})
-	near := benchNode(b, "near", node.Options{}, func(c *config.Config) {
+	near := benchNode(b, "near", instance.Options{}, func(c *config.Config) {
 		c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 	})
-	token, _, err := far.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1})
+	token, _, err := far.Nominate(context.Background(), node.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -244,13 +246,13 @@ func BenchmarkRoleCheck(b *testing.B) {
 	backend := benchServer(b, insecure.NewCredentials())
 	// way starts a pair of nodes whose route allows callers, and whose forward allows providers.
 	way := func(callers, providers string) benchWay {
-		far := benchNode(b, "far", node.Options{}, func(c *config.Config) {
+		far := benchNode(b, "far", instance.Options{}, func(c *config.Config) {
 			c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: node.Allow(callers)}}
 		})
-		near := benchNode(b, "near", node.Options{}, func(c *config.Config) {
+		near := benchNode(b, "near", instance.Options{}, func(c *config.Config) {
 			c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: node.Allow(providers)}}
 		})
-		request := gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1}
+		request := node.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1}
 		if callers != config.AnyMember {
 			request.Roles = roleSet("web")
 			testutil.NoError(b, far.SetRoles(b.Context(), node.Grant{Peer: far.ID(), Roles: roleSet("db"), MayGrant: roleSet(pki.AnyRole)}))

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -43,7 +44,7 @@ func (l *logLines) Write(line []byte) (int, error) {
 
 // attach makes a node log to l at level debug.
 func (l *logLines) attach(tn *testNode) {
-	tn.editOptions = func(o *openOptions) {
+	tn.editOptions = func(o *instance.Options) {
 		o.Log = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 }

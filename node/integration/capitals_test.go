@@ -23,9 +23,6 @@ func TestNamesInAnyCase(t *testing.T) {
 
 		_, err := f.Dial(ctx, "N1")
 		testutil.NoError(t, err)
-		balanced, err := f.DialAllowing(ctx, "N1", node.Allow("*"))
-		testutil.NoError(t, err)
-		testutil.NoError(t, balanced.Close())
 
 		for address, provider := range map[string]*testNode{"N0:Web": f, "N1:Web": n1} {
 			listener, err := provider.Listen("Web", node.Allow("*"))

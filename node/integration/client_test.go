@@ -60,7 +60,7 @@ func (tn *testNode) serveAdmin() (client adminpb.AdminClient, stop func()) {
 		tn.nw.t.Fatal(err)
 	}
 	ring := eventlog.NewRing()
-	server := admin.NewServer(tn.parts.Admin, ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithContextDialer(tn.host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -126,7 +126,7 @@ func TestQueriesUnderLoad(t *testing.T) {
 			errs := make([]error, 3*fanout.MaxRunningPeer)
 			for i := range errs {
 				all.Go(func() {
-					var r node.Answers
+					var r fanout.Result
 					r, errs[i] = nodes[0].Query(context.Background(), node.Query{Name: "slow", Budget: budget})
 					succeeded, answered := errs[i] == nil, len(r.Answers) == 1
 					if succeeded != answered || (!succeeded && !errors.Is(errs[i], node.ErrBusy)) {
@@ -325,7 +325,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
-		_, keepErr := founder.parts.Admin.Rule(context.Background(),
+		_, keepErr := founder.parts.Admin().Rule(context.Background(),
 			report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, node.ErrUnreachable) || !errors.Is(keepErr, node.ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)

@@ -20,13 +20,13 @@ import (
 )
 
 // admit joins a node with a new token of this one.
-func (tn *testNode) admit(i int, req gossip.NominateRequest, configure ...func(*testNode)) *testNode {
+func (tn *testNode) admit(i int, req node.NominateRequest, configure ...func(*testNode)) *testNode {
 	return testutil.Must(tn.nw.joinWithToken(i, tn.newToken(req).Reveal(), tn, configure...))
 }
 
 // admitLaptop admits a client with the role "web", stops it and returns its chain.
 func (tn *testNode) admitLaptop(i int) pki.Chain {
-	laptop := tn.admit(i, gossip.NominateRequest{Mode: pki.Client, Roles: roleSet("web")})
+	laptop := tn.admit(i, node.NominateRequest{Mode: pki.Client, Roles: roleSet("web")})
 	tn.nw.advance(time.Second)
 	defer laptop.stop()
 	return laptop.parts.Self.Member().Chain()
@@ -76,8 +76,8 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 				root := nw.startFounder()
 				db := nw.joinServer(1, root)
 				evicted, demoted := root.admitLaptop(2), root.admitLaptop(3)
-				standing := root.newToken(gossip.NominateRequest{Standing: true, Life: time.Hour, Roles: roleSet("web")})
-				ordinary := root.newToken(gossip.NominateRequest{})
+				standing := root.newToken(node.NominateRequest{Standing: true, Life: time.Hour, Roles: roleSet("web")})
+				ordinary := root.newToken(node.NominateRequest{})
 				operator := operatorAt{testNode: root}
 				if withKey {
 					operator.founder = root.founderKey()
@@ -145,7 +145,7 @@ func TestRemovalWithoutAnotherServerSucceeds(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
 		stolen, gone := nw.joinServer(1, root), nw.joinServer(2, root)
-		pod := root.admit(3, gossip.NominateRequest{Standing: true, Life: time.Hour})
+		pod := root.admit(3, node.NominateRequest{Standing: true, Life: time.Hour})
 		nw.joinClient(4, root)
 		nw.joinServer(5, stolen)
 		nw.settle()
@@ -234,7 +234,7 @@ func TestRetirementOfARunningNodeNeedsEverySigner(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				nodes := []*testNode{nw.startFounder()}
 				for parent := range below {
-					nodes = append(nodes, nodes[parent].admit(parent+1, gossip.NominateRequest{MayGrant: roleSet("web")}))
+					nodes = append(nodes, nodes[parent].admit(parent+1, node.NominateRequest{MayGrant: roleSet("web")}))
 					nw.settle()
 				}
 				nodes = append(nodes, nw.joinServer(unrelated, nodes[root]))
@@ -265,7 +265,7 @@ func TestRetirementOfARunningNodeNeedsEverySigner(t *testing.T) {
 				case rejoined:
 					signer.loseState()
 					signer.start()
-					testutil.NoError(t, signer.joinVia(nodes[middle].newToken(gossip.NominateRequest{}).Reveal(), nodes[middle]))
+					testutil.NoError(t, signer.joinVia(nodes[middle].newToken(node.NominateRequest{}).Reveal(), nodes[middle]))
 				}
 				nw.advance(20 * time.Second)
 
@@ -322,7 +322,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				root := nw.startFounder()
 				db := nw.joinServer(1, root)
-				signer := root.admit(2, gossip.NominateRequest{MayGrant: roleSet("web")})
+				signer := root.admit(2, node.NominateRequest{MayGrant: roleSet("web")})
 				nw.settle()
 				evicted, demoted, signerID := signer.admitLaptop(3), signer.admitLaptop(4), signer.ID()
 				nw.settle()
@@ -335,7 +335,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 					})
 				}
 
-				plan := testutil.Must(root.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{
+				plan := testutil.Must(root.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{
 					RuleRequest: gossip.RuleRequest{Peer: signerID, KeepOthers: true},
 				}))
 				nw.settle()

@@ -14,10 +14,10 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // A valueSet is a set of samples, each of which has a single coordinate.
@@ -131,7 +131,7 @@ func (m *dataModel) change(o *dataOrigin) {
 	o.must, o.may = valueSet{}, valueSet{}
 	o.spread, o.ghosts = nil, nil
 	if op == 4 {
-		testutil.Must(o.ClearData(ctx, false))
+		testutil.Must(o.parts.Admin().ClearData(ctx, false))
 		return
 	}
 	testutil.Must(o.ReplaceData(ctx, o.readFile))
@@ -154,7 +154,7 @@ func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 // backUp replaces the origin's backup. One backup in four omits the samples.
 func (m *dataModel) backUp(o *dataOrigin) {
 	var archive bytes.Buffer
-	testutil.NoError(m.t, o.parts.Admin.Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
+	testutil.NoError(m.t, o.parts.Admin().Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
 	o.backup = archive.Bytes()
 }
 
@@ -193,7 +193,7 @@ func (m *dataModel) evictAndPurge() {
 	m.waitForAlivePeers(time.Minute, []*testNode{signer.testNode, other.testNode}, 1)
 	testutil.NoError(m.t, signer.Evict(ctx, target.id, "stolen"))
 	m.waitFor(time.Minute, "the eviction spreads", func() bool { return other.hasRevocation(target.id) })
-	testutil.Must(signer.PurgeData(ctx, target.id))
+	testutil.Must(signer.purge(ctx, target.id))
 	m.advance(time.Duration(m.random.IntN(3000)) * time.Millisecond)
 	stopAll([]*testNode{signer.testNode, other.testNode})
 	target.start()
@@ -271,7 +271,7 @@ func TestRejoinedOriginLoadsAgain(t *testing.T) {
 		origin.loadSamples(1, 30, 0)
 		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 30)
 		purger.evictAndWait(origin, founder, purger)
-		testutil.Must(purger.PurgeData(ctx, id))
+		testutil.Must(purger.purge(ctx, id))
 		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 0)
 		stopAll([]*testNode{purger, origin})
 
@@ -280,7 +280,7 @@ func TestRejoinedOriginLoadsAgain(t *testing.T) {
 		origin.dir = t.TempDir()
 		testutil.NoError(t, os.WriteFile(filepath.Join(origin.dir, store.IdentityFile), key, 0o600))
 		origin.start()
-		testutil.Must(origin.Join(ctx, founder.newToken(gossip.NominateRequest{}), ""))
+		testutil.Must(origin.Join(ctx, founder.newToken(node.NominateRequest{}), ""))
 		origin.loadSamples(2, 10, 0)
 		nw.waitForSamples(time.Minute, []*testNode{founder}, 10)
 		stopAll([]*testNode{origin, founder})
@@ -289,4 +289,9 @@ func TestRejoinedOriginLoadsAgain(t *testing.T) {
 		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 10)
 		stopAll([]*testNode{founder, purger})
 	})
+}
+
+// purge deletes the samples of a former member, with the node's own authority.
+func (tn *testNode) purge(ctx context.Context, origin pki.ID) (removed int, err error) {
+	return tn.parts.Replicator.Purge(ctx, origin, nil)
 }

@@ -200,7 +200,7 @@ func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 func TestWarningPrecedesTokenExpiry(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
-		token := root.newToken(gossip.NominateRequest{Standing: true, Life: 3 * time.Minute})
+		token := root.newToken(node.NominateRequest{Standing: true, Life: 3 * time.Minute})
 		nw.advance(2 * time.Minute)
 		pod := nw.newNode(1)
 		pod.start()

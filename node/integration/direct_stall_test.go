@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -42,7 +43,7 @@ func (d *directNetwork) filterDirect(drops func(int64, time.Duration) bool, node
 	for _, tn := range nodes {
 		tn.stop()
 		edit := tn.editOptions
-		tn.editOptions = func(o *openOptions) {
+		tn.editOptions = func(o *instance.Options) {
 			edit(o)
 			dial := o.DialFrom
 			o.DialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {

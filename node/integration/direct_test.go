@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -52,7 +53,7 @@ func (d *directNetwork) plugIn(tn *testNode) {
 	d.hosts++
 	tn.changeAddress(fmt.Sprintf("198.51.100.%d", d.hosts))
 	edit := tn.editOptions
-	tn.editOptions = func(o *openOptions) {
+	tn.editOptions = func(o *instance.Options) {
 		o.DialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
 			conn, err := d.open(ctx, tn, netip.MustParseAddrPort(from.LocalAddr().String()), to)
 			return faultyConn{vanishing{conn, d.lost.Load()}, tn}, err
@@ -166,7 +167,7 @@ func TestDirectConnectionEnds(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	restrict := func(tn *testNode) {
-		tn.editOptions = func(o *openOptions) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow("role:web")} }
+		tn.editOptions = func(o *instance.Options) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow("role:web")} }
 	}
 	for name, end := range map[string]func(*directNetwork){
 		"caller evicted":      func(d *directNetwork) { d.relay.evictAndWait(d.laptop) },

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -173,7 +174,7 @@ func TestFoundingSurvivesDiskFaults(t *testing.T) {
 		tn := nw.newNode(0)
 		tn.cfg = config.Default() // with fixed ports, Found issues tokens
 		fault := tn.failAtStep(step, crashes)
-		_, err := node.Found(tn.dir, tn.cfg, "test")
+		_, err := host.Found(tn.dir, tn.cfg, "test")
 		faulted := fault.repair()
 		if faulted {
 			fault.expectReported(err)
@@ -188,7 +189,7 @@ func TestFoundingSurvivesDiskFaults(t *testing.T) {
 				keys[name] = string(data)
 			}
 		}
-		founded, err := node.Found(tn.dir, tn.cfg, "test", node.ServerMode, node.ClientMode)
+		founded, err := host.Found(tn.dir, tn.cfg, "test", node.ServerMode, node.ClientMode)
 		if err != nil && !errors.Is(err, node.ErrHasNetwork) {
 			t.Fatalf("%s: founding again: %v", fault, err)
 		}
@@ -217,7 +218,7 @@ func TestJoiningSurvivesDiskFaults(t *testing.T) {
 			nominator = nw.startFounder()
 			acceptor = nw.joinServer(1, nominator)
 		}
-		token := nominator.newToken(gossip.NominateRequest{})
+		token := nominator.newToken(node.NominateRequest{})
 		joiner := nw.newNode(10 + step)
 		fault := joiner.failAtStep(step, crashes)
 		var id pki.ID
@@ -285,7 +286,7 @@ func TestNominatorSurvivesDiskFaults(t *testing.T) {
 		err := nominator.runDuring(func() error {
 			var err error
 			if token, _, err = nominator.Nominate(context.Background(),
-				gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server}); err != nil {
+				node.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server}); err != nil {
 				return err
 			}
 			issued = true
@@ -339,12 +340,12 @@ type acknowledged struct {
 // serve performs each operation that a member persists, and records those that succeed.
 func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	ctx := context.Background()
-	token, _, err := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
+	token, _, err := tn.Nominate(ctx, node.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
 	if err != nil {
 		return err
 	}
 	p.token = token.ID()
-	if err := tn.AddService(ctx, "mesh.example:7401"); err != nil {
+	if err := tn.parts.Admin().AddService(ctx, "mesh.example:7401"); err != nil {
 		return err
 	}
 	p.services = []string{"mesh.example:7401"}
@@ -364,7 +365,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	}
 	p.revoked = true
 	p.services = nil // a failed removal may or may not have taken effect
-	err = tn.RemoveService(ctx, "mesh.example:7401")
+	err = tn.parts.Admin().RemoveService(ctx, "mesh.example:7401")
 	if err == nil {
 		nw.advance(6 * time.Second) // the address cache is saved
 	}
@@ -383,7 +384,7 @@ func (p *acknowledged) expectKept(fault *diskFault, tn *testNode) {
 		tn.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
 			fault, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
-	list, err := tn.Services(context.Background())
+	list, err := tn.parts.Admin().Services(context.Background())
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -65,7 +66,7 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 		n := nw.newNode(1)
 		slowDNS(n)
 		n.start()
-		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), byName(f.Info().Register)); err != nil {
+		if _, err := n.Join(context.Background(), f.newToken(node.NominateRequest{}), byName(f.Info().Register)); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
@@ -73,10 +74,10 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 		// After a restart without cached addresses, the node has only the name as a seed address.
 		n.stop()
 		forgetAddresses(t, n)
-		n.cfg.Services = f.cfg.Gossip.Advertise
+		n.cfg.Seeds = f.cfg.Gossip.Advertise
 		n.start()
 		nw.waitFor(15*time.Second, "the seed address leads to the founder", func() bool {
-			list, err := n.Services(context.Background())
+			list, err := n.parts.Admin().Services(context.Background())
 			return err == nil && list[0].Last == f.ID()
 		})
 		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
@@ -101,7 +102,7 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 		stopAll(nodes)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
-			a.cfg.Services = []string{"mesh.example:7401"}
+			a.cfg.Seeds = []string{"mesh.example:7401"}
 			a.start()
 		}
 		took := nw.waitForAlivePeers(3*time.Second, nodes, 1)
@@ -109,11 +110,11 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 
 		// With its peer gone, the node gets its own address as a second seed.
 		founder.stop()
-		if err := n.AddService(context.Background(), "10.0.0.2:7401"); err != nil {
+		if err := n.parts.Admin().AddService(context.Background(), "10.0.0.2:7401"); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Minute, "the isolated node reports one seed address as itself and the shared name as failing", func() bool {
-			list, err := n.Services(context.Background())
+			list, err := n.parts.Admin().Services(context.Background())
 			return err == nil && list[0].Self && !list[1].Self && list[1].Error != ""
 		})
 		n.stop()
@@ -145,7 +146,7 @@ func TestIsolationNamesDNS(t *testing.T) {
 					nw.waitForAlivePeers(20*time.Second, []*testNode{founder, n}, 1)
 					stopAll([]*testNode{n, founder})
 					if whoseName == "seed" {
-						n.cfg.Services = named
+						n.cfg.Seeds = named
 					}
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
 					n.start()

@@ -161,7 +161,7 @@ func TestEvictedClientIsRefused(t *testing.T) {
 func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		token := f.newToken(gossip.NominateRequest{Uses: 3})
+		token := f.newToken(node.NominateRequest{Uses: 3})
 		user1, user2 := nw.startUnjoined(1), nw.startUnjoined(2)
 		bystander := nw.joinServer(3, f) // with another token
 		late := nw.startUnjoined(9)
@@ -173,7 +173,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
 		byPrefix := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
-		if _, err := f.parts.Admin.Rule(context.Background(), byPrefix); err != nil {
+		if _, err := f.parts.Admin().Rule(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
 		for _, evicted := range []*testNode{user1, user2, descendant} {
@@ -199,7 +199,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
 		req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
-		planned, err := n1.parts.Admin.Rule(context.Background(), req)
+		planned, err := n1.parts.Admin().Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -207,7 +207,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n1.parts.Admin.Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Admin().Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -283,9 +283,9 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			if err := earlyAccomplice.ping(founder); err != nil {
 				t.Fatal(err)
 			}
-			token := n1.newToken(gossip.NominateRequest{})
+			token := n1.newToken(node.NominateRequest{})
 			nw.settle()
-			if _, err := founder.parts.Admin.Rule(context.Background(),
+			if _, err := founder.parts.Admin().Rule(context.Background(),
 				report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
@@ -326,7 +326,7 @@ func TestEvictedIdentityRejoinsOnlyInAnotherBranch(t *testing.T) {
 		evictor, otherBranch := nw.joinServer(1, founder), nw.joinServer(2, founder)
 		descendant := nw.joinServer(3, evictor)
 		evicted := nw.startUnjoined(4)
-		used := evictor.newToken(gossip.NominateRequest{})
+		used := evictor.newToken(node.NominateRequest{})
 		if _, err := evicted.Join(context.Background(), used, ""); err != nil {
 			t.Fatal(err)
 		}
@@ -344,7 +344,7 @@ func TestEvictedIdentityRejoinsOnlyInAnotherBranch(t *testing.T) {
 			t.Fatal(err)
 		}
 		evicted.start()
-		fresh, ofDescendant := evictor.newToken(gossip.NominateRequest{}), descendant.newToken(gossip.NominateRequest{})
+		fresh, ofDescendant := evictor.newToken(node.NominateRequest{}), descendant.newToken(node.NominateRequest{})
 		for _, token := range []pki.Token{used, fresh, ofDescendant} {
 			_, err := evicted.Join(context.Background(), token, "")
 			expectErrorContains(t, err, "evicted by "+evictor.ID().Short()+": laptop stolen; with a new identity it can join")
@@ -352,7 +352,7 @@ func TestEvictedIdentityRejoinsOnlyInAnotherBranch(t *testing.T) {
 		if evictor.nomination(fresh.ID()).Used+descendant.nomination(ofDescendant.ID()).Used != 0 {
 			t.Error("a refused join consumed a use of its token")
 		}
-		if _, err := evicted.Join(context.Background(), otherBranch.newToken(gossip.NominateRequest{}), ""); err != nil {
+		if _, err := evicted.Join(context.Background(), otherBranch.newToken(node.NominateRequest{}), ""); err != nil {
 			t.Errorf("joining in another branch: %v", err)
 		}
 		nodes := []*testNode{founder, evictor, otherBranch, descendant, evicted}
@@ -378,7 +378,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := tn.parts.Admin.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Admin().Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 )
@@ -103,12 +103,12 @@ func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 					acceptor.dial = cut.wrap(acceptor.dial, "10.0.0.1") // the nominator's host
 				}
 				acceptor.start()
-				if _, err := acceptor.Join(context.Background(), nominator.newToken(gossip.NominateRequest{}), ""); err != nil {
+				if _, err := acceptor.Join(context.Background(), nominator.newToken(node.NominateRequest{}), ""); err != nil {
 					t.Fatal(err)
 				}
 				failed, completed := 0, false
 				for step := 0; !completed; step++ {
-					token := nominator.newToken(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
+					token := nominator.newToken(node.NominateRequest{Label: fmt.Sprint("step ", step)})
 					nw.settle()
 					joiner := nw.newNode(10 + step)
 					if !c.cutAcceptor {
@@ -170,7 +170,7 @@ func TestRegistrationSurvivesAnAbortAtAnyTime(t *testing.T) {
 				acceptor := nw.joinServer(1, nominator)
 				failed := 0
 				for moment := time.Duration(0); moment < 80*time.Millisecond; moment += 4 * time.Millisecond {
-					token := nominator.newToken(gossip.NominateRequest{})
+					token := nominator.newToken(node.NominateRequest{})
 					nw.settle()
 					joiner := nw.startUnjoined(10 + int(moment/time.Millisecond))
 					at := acceptor.Info().Register

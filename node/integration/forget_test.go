@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
@@ -17,7 +18,7 @@ import (
 func (tn *testNode) forget(id pki.ID) report.Forgotten {
 	t := tn.nw.t
 	t.Helper()
-	f, err := tn.parts.Admin.Forget(t.Context(), []pki.ID{id})
+	f, err := tn.parts.Admin().Forget(t.Context(), []pki.ID{id})
 	testutil.NoError(t, err)
 	return f
 }
@@ -81,7 +82,7 @@ func TestClientsCannotClearAlerts(t *testing.T) {
 		client := nw.newNode(3)
 		id := victim.ID()
 		client.start()
-		_, err := client.Join(nw.t.Context(), founder.newToken(gossip.NominateRequest{Mode: pki.Client}), "")
+		_, err := client.Join(nw.t.Context(), founder.newToken(node.NominateRequest{Mode: pki.Client}), "")
 		testutil.NoError(nw.t, err)
 		nw.waitForAlivePeers(rejoinTimeout, []*testNode{client}, 3)
 		nw.advance(10 * time.Second)

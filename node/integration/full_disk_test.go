@@ -55,12 +55,12 @@ func TestMemberSurvivesAFullDisk(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				founder := nw.startFounder()
 				member := nw.joinServer(1, founder)
-				token, unused := member.newToken(gossip.NominateRequest{}), member.newToken(gossip.NominateRequest{})
+				token, unused := member.newToken(node.NominateRequest{}), member.newToken(node.NominateRequest{})
 				nw.waitForAlivePeers(10*time.Second, []*testNode{founder, member}, 1)
 				full, undo := member.injectFullDisk(why)
 				defer undo()
 				full.Store(true)
-				learned := founder.newToken(gossip.NominateRequest{})
+				learned := founder.newToken(node.NominateRequest{})
 				expectUnconfirmed(t, founder.forceEvict(pki.ID{2}))
 				nw.waitFor(20*time.Second, "the node learns of a nomination and a revocation record", func() bool {
 					return member.hasNomination(learned) && member.hasRevocation(pki.ID{2})
@@ -104,12 +104,12 @@ func TestMemberSurvivesAFullDisk(t *testing.T) {
 func (tn *testNode) expectDurableRequestsFail(unused pki.TokenID, cause error) {
 	t, ctx := tn.nw.t, context.Background()
 	before := len(tn.gossipSnapshot().Nominations)
-	_, _, nominateErr := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
+	_, _, nominateErr := tn.Nominate(ctx, node.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
 	_, revokeErr := tn.Revoke(ctx, unused.String())
 	_, rotateErr := tn.Rotate(ctx, true)
 	for what, err := range map[string]error{
 		"nominate": nominateErr, "revoke": revokeErr, "revoke certificates": rotateErr,
-		"add a seed address": tn.AddService(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
+		"add a seed address": tn.parts.Admin().AddService(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
 	} {
 		if !errors.Is(err, node.ErrNoRoom) || !strings.Contains(err.Error(), cause.Error()) {
 			t.Errorf("%s: got %v, want ErrNoRoom with the cause %q", what, err, cause)
@@ -134,7 +134,7 @@ func TestRequestFindsTheDiskFull(t *testing.T) {
 		full, undo := founder.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		if err := founder.AddService(context.Background(), "mesh.example:7401"); !errors.Is(err, node.ErrNoRoom) {
+		if err := founder.parts.Admin().AddService(context.Background(), "mesh.example:7401"); !errors.Is(err, node.ErrNoRoom) {
 			t.Errorf("AddService: got %v, want ErrNoRoom", err)
 		}
 		full.Store(false)

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/records"
@@ -42,10 +43,10 @@ func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 // rule plans and applies an eviction or a vouch, and returns the plan.
 func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
-	plan, err := o.parts.Admin.Rule(ctx, req)
+	plan, err := o.parts.Admin().Rule(ctx, req)
 	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
 		req.Sealed, req.SignedGrants = o.signRulings(plan.Rulings...), o.signGrants(plan.Unsigned()...)
-		_, err = o.parts.Admin.Rule(ctx, req)
+		_, err = o.parts.Admin().Rule(ctx, req)
 	}
 	return plan, err
 }
@@ -53,9 +54,9 @@ func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ru
 // changeRoles plans and applies a change of roles, and returns the plan.
 func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
-	plan, err := o.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
+	plan, err := o.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
 	if err == nil && req.Founder {
-		_, err = o.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+		_, err = o.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
 	}
 	return plan, err
 }
@@ -64,7 +65,7 @@ func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
 const smallTable = 16
 
 func withSmallTables(tn *testNode) {
-	tn.editOptions = func(o *openOptions) { o.TableLimit = smallTable }
+	tn.editOptions = func(o *instance.Options) { o.TableLimit = smallTable }
 }
 
 // fillTables signs grants and revocation records about unknown subjects until each of the two tables holds total records.
@@ -93,7 +94,7 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				web := roleSet("web")
 				nodes := []*testNode{nw.startFounder(withSmallTables)}
 				admit := func(issuer *testNode) *testNode {
-					token := issuer.newToken(gossip.NominateRequest{Roles: web, MayGrant: web})
+					token := issuer.newToken(node.NominateRequest{Roles: web, MayGrant: web})
 					nodes = append(nodes, testutil.Must(nw.joinWithToken(len(nodes), token.Reveal(), issuer, withSmallTables)))
 					nw.advance(3 * time.Second)
 					return nodes[len(nodes)-1]
@@ -117,7 +118,7 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
-				if _, err := root.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+				if _, err := root.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -155,8 +156,8 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), node.NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), node.NominateRequest{Standing: true})
-		_, errs[2] = tn.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
-		_, errs[3] = tn.parts.Admin.ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
+		_, errs[2] = tn.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
+		_, errs[3] = tn.parts.Admin().ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)
@@ -174,9 +175,9 @@ func TestOnlyAUsedTokenKeepsItsGrant(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root, web := nw.startFounder(), roleSet("web")
 		// Nobody uses the first two tokens.
-		root.newToken(gossip.NominateRequest{Roles: web})
+		root.newToken(node.NominateRequest{Roles: web})
 		root.roleToken("web", time.Hour)
-		app := testutil.Must(nw.joinWithToken(1, root.newToken(gossip.NominateRequest{Roles: web}).Reveal(), root))
+		app := testutil.Must(nw.joinWithToken(1, root.newToken(node.NominateRequest{Roles: web}).Reveal(), root))
 		root.crash()
 		chain := app.parts.Self.Member().Chain()
 		app.stop()

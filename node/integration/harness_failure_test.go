@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // failingTests fail on purpose. Each must report want and nothing else.
@@ -30,7 +30,7 @@ var failingTests = []struct {
 	{"failed-start", "start n1: ", func(nw *testNetwork) {
 		nw.startFounder()
 		n := nw.newNode(1)
-		if _, err := node.Found(n.dir, n.cfg, "other"); err != nil {
+		if _, err := host.Found(n.dir, n.cfg, "other"); err != nil {
 			nw.t.Fatal(err)
 		}
 		n.bind = func(string) (net.Listener, error) { return nil, os.ErrPermission }

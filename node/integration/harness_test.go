@@ -27,9 +27,10 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
@@ -50,8 +51,8 @@ type testNetwork struct {
 
 // testNode is one node of a testNetwork. It keeps its data directory and configuration across restarts.
 type testNode struct {
-	*node.Node                   // nil while the node is stopped
-	parts      *testaccess.Parts // of Node; nil while it is stopped
+	*host.Node                    // nil while the node is stopped
+	parts      *instance.Instance // of Node; nil while it is stopped
 	nw         *testNetwork
 	name       string
 	dir        string // data directory
@@ -64,8 +65,8 @@ type testNode struct {
 	hosts       func() []netip.Addr                                          // addresses of the network interfaces
 	resolve     func(ctx context.Context, host string) ([]netip.Addr, error) // optional DNS resolver
 	services    func(grpc.ServiceRegistrar)                                  // optional; registers the application's services
-	onStart     func(*node.Node, *testaccess.Parts)                          // optional; runs in a goroutine as the node starts
-	editOptions func(*openOptions)                                           // optional
+	onStart     func(*node.Node, *instance.Instance)                         // optional; runs in a goroutine as the node starts
+	editOptions func(*instance.Options)                                      // optional
 
 	offline     atomic.Bool // dials and writes fail
 	partitioned atomic.Bool // dials succeed, but each connection breaks at its next write
@@ -74,12 +75,6 @@ type testNode struct {
 	cancel context.CancelFunc // begins a shutdown without waiting for it
 	runErr chan error         // yields the result of Close once, and is then closed
 	closed *atomic.Bool       // whether the test has called Close
-}
-
-// openOptions are the public and the private options with which a node is opened.
-type openOptions struct {
-	node.Options
-	testaccess.Overrides
 }
 
 // runNetwork runs f on an empty network with the given one-way latency. Nodes that are still running when
@@ -126,7 +121,7 @@ func (nw *testNetwork) newNode(i int, configure ...func(*testNode)) *testNode {
 func (nw *testNetwork) startFounder(configure ...func(*testNode)) *testNode {
 	nw.t.Helper()
 	tn := nw.newNode(0, configure...)
-	if _, err := node.Found(tn.dir, tn.cfg, "test"); err != nil {
+	if _, err := host.Found(tn.dir, tn.cfg, "test"); err != nil {
 		nw.t.Fatal(err)
 	}
 	tn.start()
@@ -174,7 +169,7 @@ func (tn *testNode) rootChain(founderKey *pki.Identity, genesis pki.Genesis) pki
 func (nw *testNetwork) joinAs(mode pki.Mode, i int, nominator *testNode, configure ...func(*testNode)) *testNode {
 	nw.t.Helper()
 	tn := nw.startUnjoined(i, configure...)
-	if _, err := tn.Join(context.Background(), nominator.newToken(gossip.NominateRequest{Mode: mode}), ""); err != nil {
+	if _, err := tn.Join(context.Background(), nominator.newToken(node.NominateRequest{Mode: mode}), ""); err != nil {
 		nw.t.Fatalf("join %s: %v", tn.name, err)
 	}
 	return tn
@@ -225,7 +220,7 @@ func (tn *testNode) joinVia(text string, at *testNode) error {
 
 // newToken returns a token issued by this node. By default, it admits one server-mode node within 30
 // minutes.
-func (tn *testNode) newToken(req gossip.NominateRequest) pki.Token {
+func (tn *testNode) newToken(req node.NominateRequest) pki.Token {
 	tn.nw.t.Helper()
 	if req.Life == 0 {
 		req.Life = 30 * time.Minute
@@ -245,7 +240,7 @@ func (tn *testNode) newToken(req gossip.NominateRequest) pki.Token {
 
 // newStandingToken returns a standing server-mode token in text form.
 func (tn *testNode) newStandingToken(life time.Duration) string {
-	return tn.newToken(gossip.NominateRequest{Mode: pki.Server, Life: life, Standing: true}).Reveal()
+	return tn.newToken(node.NominateRequest{Mode: pki.Server, Life: life, Standing: true}).Reveal()
 }
 
 // start starts or restarts the node and waits until it is ready.
@@ -270,9 +265,9 @@ var openServices = map[string]node.AllowList{"*": node.Allow("*")}
 
 // startUnsupervised starts the node from its data directory. The caller must then call supervise or launch.
 func (tn *testNode) startUnsupervised() error {
-	opt := openOptions{
-		Options:   node.Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, NoAdmin: true, Services: tn.services, Allow: openServices},
-		Overrides: testaccess.Overrides{Hosts: tn.hosts},
+	opt := instance.Options{
+		Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, Hosts: tn.hosts, NoAdmin: true, Services: tn.services, Allow: openServices,
+		Version: node.Version, Release: node.Version,
 	}
 	opt.Log = slog.New(slog.DiscardHandler) // without one, Start sends warnings to the default logger
 	if os.Getenv("TEST_LOG") != "" {
@@ -283,30 +278,29 @@ func (tn *testNode) startUnsupervised() error {
 	}
 
 	opt.Unjoined = true
-	opt.Setup = func(n *node.Node) error {
-		tn.Node = n
+	opt.Setup = func(in *instance.Instance) error {
+		tn.adopt((*node.Node)(in.Handle))
 		if tn.onStart != nil {
-			go tn.onStart(n, tn.parts)
+			go tn.onStart(tn.Node.Node, tn.parts)
 		}
 		return nil
 	}
 
-	undo := tn.expose(opt.Overrides)
-	defer undo()
-	_, err := node.Start(context.Background(), tn.dir, tn.cfg, opt.Options)
+	_, err := instance.Start(context.Background(), tn.dir, tn.cfg, opt)
 	if err != nil {
 		tn.markStopped()
 	}
 	return err
 }
 
-// expose applies the overrides to the nodes that are opened in tn.dir, and stores their parts in tn, until undo is called.
-func (tn *testNode) expose(overrides testaccess.Overrides) (undo func()) {
-	return testaccess.Register(tn.dir, testaccess.Access{
-		Overrides: overrides,
-		Opened:    func(parts *testaccess.Parts) { tn.parts = parts },
-	})
+// adopt makes n the running node of tn.
+func (tn *testNode) adopt(n *node.Node) {
+	tn.Node = &host.Node{Node: n}
+	tn.parts = partsOf(n)
 }
+
+// partsOf returns the private parts of a node.
+func partsOf(n *node.Node) *instance.Instance { return (*instance.Handle)(n).Instance() }
 
 // markStopped drops the references to a node that has stopped, so that its memory can be freed.
 func (tn *testNode) markStopped() {
@@ -315,13 +309,14 @@ func (tn *testNode) markStopped() {
 }
 
 // startWith calls [node.Start] with opt and the node's data directory, configuration and network.
-func (tn *testNode) startWith(ctx context.Context, opt node.Options) (err error) {
+func (tn *testNode) startWith(ctx context.Context, opt node.Options) error {
 	opt.Listen, opt.Dial, opt.NoAdmin = tn.listen, tn.dial, true
-	undo := tn.expose(testaccess.Overrides{Hosts: tn.hosts})
-	defer undo()
-	if tn.Node, err = node.Start(ctx, tn.dir, tn.cfg, opt); err != nil {
+	n, err := node.Start(ctx, tn.dir, tn.cfg, opt)
+	if err != nil {
+		tn.markStopped()
 		return err
 	}
+	tn.adopt(n)
 	tn.supervise()
 	return nil
 }

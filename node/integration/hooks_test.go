@@ -19,12 +19,13 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 // logged makes the node log to a buffer, which may be read once the node has stopped.
 func (tn *testNode) logged() *bytes.Buffer {
 	b := new(bytes.Buffer)
-	tn.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
+	tn.editOptions = func(o *instance.Options) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
 	return b
 }
 
@@ -84,7 +85,7 @@ func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 		n1 := nw.joinServer(1, founder, func(tn *testNode) {
 			log = tn.logged()
 			setLogger := tn.editOptions
-			tn.editOptions = func(o *openOptions) {
+			tn.editOptions = func(o *instance.Options) {
 				setLogger(o)
 				dial := o.Dial
 				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -160,7 +161,6 @@ func TestOptionsThatPanic(t *testing.T) {
 		// All cases open the same data directory, so each one shows that the previous one has released it.
 		for wantErr, o := range map[string]node.Options{
 			"Options.Services panicked":  {Services: func(grpc.ServiceRegistrar) { panic("no service") }},
-			"Options.Random panicked":    {Random: reader(func([]byte) (int, error) { panic("no chance") })},
 			"unary interceptor 0 is nil": {UnaryInterceptors: []grpc.UnaryServerInterceptor{nil}},
 			"Options.Listen panicked":    {Listen: func(string, string) (net.Listener, error) { panic("no port") }},
 			"returned a nil listener":    {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
@@ -173,7 +173,9 @@ func TestOptionsThatPanic(t *testing.T) {
 		}
 
 		// A log handler or a resolver that panics does not keep the node from running.
-		founder.editOptions = func(o *openOptions) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
+		founder.editOptions = func(o *instance.Options) {
+			o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1)
+		}
 		founder.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
 		founder.start()
 		n1 := nw.joinServer(1, founder)
@@ -191,7 +193,7 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var seen []string
 		founder := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) {
+			tn.editOptions = func(o *instance.Options) {
 				o.UnaryInterceptors = []grpc.UnaryServerInterceptor{func(ctx context.Context, in any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 					caller, _ := node.CallerFrom(ctx)
 					seen = append(seen, info.FullMethod+" by "+caller.ID.String())

@@ -97,11 +97,11 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 		}
 
 		// A node founds a second network of the same name, although its seed address leads to the first.
-		testutil.NoError(t, outsider.startWith(ctx, node.Options{Unjoined: true}))
+		outsider.start()
 		if err := outsider.Membership(); !errors.Is(err, node.ErrNoNetwork) {
 			t.Errorf("Membership before a join: got %v, want ErrNoNetwork", err)
 		}
-		outsider.cfg.Services = []string{founder.Info().Gossip}
+		outsider.cfg.Seeds = []string{founder.Info().Gossip}
 		restart(outsider, node.Options{Found: "forest"})
 		nw.advance(time.Minute)
 		logged.expect(t, "a seed address leads to a node outside this network")

@@ -15,7 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -91,7 +91,7 @@ func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 func TestRelayThatTerminatesTLS(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		member, outsider := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", founder)
 		joiner := nw.startUnjoined(1)
 		for _, c := range []struct {
@@ -130,7 +130,7 @@ func TestReplayedRegistration(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
 		n1 := nw.joinServer(1, founder)
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		nw.settle()
 		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		accomplice := nw.unauthenticatedAttacker("10.0.9.2", founder)
@@ -181,7 +181,7 @@ func (nw *testNetwork) expectClaimRefused(a *attacker, nominator *testNode, c *g
 func TestReflectedRegistration(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", founder)
 		check := expectUnchanged(founder)
 		r := mallory.register(founder.Info().Register)
@@ -201,7 +201,7 @@ func TestReflectedRegistration(t *testing.T) {
 func TestForwardedClaimIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
-		token := founder.newToken(gossip.NominateRequest{})
+		token := founder.newToken(node.NominateRequest{})
 		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		var toReal registration
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {

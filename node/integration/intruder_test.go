@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -202,7 +203,7 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		nw.settle()
 		joiner := nw.startUnjoined(2)
 		thief := nw.unauthenticatedAttacker("10.0.9.1", f)

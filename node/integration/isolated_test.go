@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -94,7 +95,7 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 		n.start()
 
 		_, _, err := n.parts.Dialer.DialRegistration(nw.t.Context(),
-			founder.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
+			founder.newToken(node.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
 			t.Errorf("DialRegistration: got %v, want ErrUnreachable and not ErrCrowded", err)
 		}

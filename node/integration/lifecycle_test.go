@@ -12,55 +12,66 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/testaccess"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // stoppableMethods calls each method that can return ErrStopped, except Reload, which needs the node's settings.
-var stoppableMethods = map[string]func(context.Context, *node.Node) error{
-	"AddService":    func(ctx context.Context, n *node.Node) error { return n.AddService(ctx, "mesh.example:7401") },
-	"RemoveService": func(ctx context.Context, n *node.Node) error { return n.RemoveService(ctx, "mesh.example:7401") },
-	"Services":      func(ctx context.Context, n *node.Node) error { _, err := n.Services(ctx); return err },
-	"DataStat":      func(ctx context.Context, n *node.Node) error { _, err := n.DataStat(ctx); return err },
-	"DrawData":      func(ctx context.Context, n *node.Node) error { _, err := n.DrawData(ctx, 1); return err },
-	"ClearData":     func(ctx context.Context, n *node.Node) error { _, err := n.ClearData(ctx, false); return err },
-	"ReplaceData": func(ctx context.Context, n *node.Node) error {
+var stoppableMethods = map[string]func(context.Context, *testNode) error{
+	"AddService": func(ctx context.Context, n *testNode) error {
+		return n.parts.Admin().AddService(ctx, "mesh.example:7401")
+	},
+	"RemoveService": func(ctx context.Context, n *testNode) error {
+		return n.parts.Admin().RemoveService(ctx, "mesh.example:7401")
+	},
+	"Services": func(ctx context.Context, n *testNode) error { _, err := n.parts.Admin().Services(ctx); return err },
+	"DataStat": func(ctx context.Context, n *testNode) error { _, err := n.DataStat(ctx); return err },
+	"DrawData": func(ctx context.Context, n *testNode) error { _, err := n.DrawData(ctx, 1); return err },
+	"ClearData": func(ctx context.Context, n *testNode) error {
+		_, err := n.parts.Admin().ClearData(ctx, false)
+		return err
+	},
+	"ReplaceData": func(ctx context.Context, n *testNode) error {
 		_, err := n.ReplaceData(ctx, func() ([][]float32, bool, error) { return [][]float32{{1}}, false, nil })
 		return err
 	},
-	"LoadData": func(ctx context.Context, n *node.Node) error {
+	"LoadData": func(ctx context.Context, n *testNode) error {
 		_, err := n.LoadData(ctx, func() ([][]float32, bool, error) { return [][]float32{{1}}, false, nil })
 		return err
 	},
-	"Dial": func(ctx context.Context, n *node.Node) error { _, err := n.Dial(ctx, "n0"); return err },
-	"NewClient": func(_ context.Context, n *node.Node) error {
+	"Dial": func(ctx context.Context, n *testNode) error { _, err := n.Dial(ctx, "n0"); return err },
+	"NewClient": func(_ context.Context, n *testNode) error {
 		_, err := n.NewClientAllowing("g2g:///a.B", node.Allow("*"))
 		return err
 	},
-	"DialOptions": func(_ context.Context, n *node.Node) error { _, err := n.DialOptions(node.Allow("*")); return err },
-	"Join": func(ctx context.Context, n *node.Node) error {
+	"DialOptions": func(_ context.Context, n *testNode) error { _, err := n.DialOptions(node.Allow("*")); return err },
+	"Join": func(ctx context.Context, n *testNode) error {
 		_, err := n.Join(ctx, pki.Token{}, "10.0.0.1:1")
 		return err
 	},
-	"Nominate": func(ctx context.Context, n *node.Node) error {
+	"Nominate": func(ctx context.Context, n *testNode) error {
 		_, _, err := n.Nominate(ctx, node.NominateRequest{})
 		return err
 	},
-	"Revoke":  func(ctx context.Context, n *node.Node) error { _, err := n.Revoke(ctx, "x"); return err },
-	"Peers":   func(ctx context.Context, n *node.Node) error { _, err := n.Peers(ctx); return err },
-	"Picture": func(ctx context.Context, n *node.Node) error { _, err := n.Picture(ctx); return err },
-	"Ping":    func(ctx context.Context, n *node.Node) error { return n.Ping(ctx, n.ID(), 1, nil) },
-	"PublishSummary": func(ctx context.Context, n *node.Node) error {
+	"Revoke":  func(ctx context.Context, n *testNode) error { _, err := n.Revoke(ctx, "x"); return err },
+	"Peers":   func(ctx context.Context, n *testNode) error { _, err := n.Peers(ctx); return err },
+	"Picture": func(ctx context.Context, n *testNode) error { _, err := n.Picture(ctx); return err },
+	"Ping":    func(ctx context.Context, n *testNode) error { return n.Ping(ctx, n.ID(), 1, nil) },
+	"PublishSummary": func(ctx context.Context, n *testNode) error {
 		_, err := n.PublishSummary(ctx, node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1})
 		return err
 	},
-	"Query": func(ctx context.Context, n *node.Node) error { _, err := n.Query(ctx, fanout.Query{}); return err },
-	"HandleQuery": func(_ context.Context, n *node.Node) error {
+	"Query": func(ctx context.Context, n *testNode) error { _, err := n.Query(ctx, fanout.Query{}); return err },
+	"HandleQuery": func(_ context.Context, n *testNode) error {
 		return n.HandleQuery("late", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	},
-	"Rotate":        func(ctx context.Context, n *node.Node) error { _, err := n.Rotate(ctx, false); return err },
-	"ShowSignature": func(ctx context.Context, n *node.Node) error { _, err := n.ShowSignature(ctx, node.ID{}); return err },
+	"Rotate": func(ctx context.Context, n *testNode) error { _, err := n.Rotate(ctx, false); return err },
+	"ShowSignature": func(ctx context.Context, n *testNode) error {
+		_, err := n.parts.Admin().ShowSignature(ctx, node.ID{})
+		return err
+	},
 }
 
 // Close stops a running node and waits for it: the data directory is released, and every method returns
@@ -82,14 +93,14 @@ func TestCloseStopsTheNode(t *testing.T) {
 			continue // the sequence must end
 		}
 		for name, use := range stoppableMethods {
-			if err := use(ctx, founder.Node); !errors.Is(err, node.ErrStopped) {
+			if err := use(ctx, founder); !errors.Is(err, node.ErrStopped) {
 				t.Errorf("%s on a stopped node: got %v, want ErrStopped", name, err)
 			}
 		}
 		if err := founder.Reload(ctx, founder.cfg); !errors.Is(err, node.ErrStopped) {
 			t.Errorf("Reload on a stopped node: got %v, want ErrStopped", err)
 		}
-		if err := founder.Leave(ctx); err != nil {
+		if err := founder.parts.Leave(ctx); err != nil {
 			t.Errorf("Leave of a stopped node: %v", err)
 		}
 		founder.start() // in the same data directory
@@ -101,26 +112,24 @@ func TestCloseStopsTheNode(t *testing.T) {
 func TestCloseOrLeaveInSetup(t *testing.T) {
 	for name, end := range map[string]func(*node.Node) error{
 		"Close": (*node.Node).Close,
-		"Leave": func(n *node.Node) error { return n.Leave(context.Background()) },
+		"Leave": func(n *node.Node) error { return partsOf(n).Leave(context.Background()) },
 	} {
 		dir := t.TempDir()
-		var parts *testaccess.Parts
-		t.Cleanup(testaccess.Register(dir, testaccess.Access{Opened: func(p *testaccess.Parts) { parts = p }}))
-		opt := node.Options{Unjoined: true, NoAdmin: true}
-		opt.Setup = func(n *node.Node) error {
+		opt := host.Options{}
+		opt.Setup = func(n *host.Node) error {
 			cfg := node.DefaultConfig()
 			cfg.Stop.Timeout = time.Second
-			if err := n.Reload(t.Context(), cfg); err != nil || parts.Settings().Stop.Timeout != time.Second {
+			if err := n.Reload(t.Context(), cfg); err != nil || partsOf(n.Node).Settings().Stop.Timeout != time.Second {
 				t.Errorf("Reload in Setup: %v", err)
 			}
-			return end(n)
+			return end(n.Node)
 		}
-		if _, err := node.Start(t.Context(), dir, node.DefaultConfig(), opt); !errors.Is(err, node.ErrStopped) {
+		if _, err := host.Start(t.Context(), dir, node.DefaultConfig(), opt); !errors.Is(err, node.ErrStopped) {
 			t.Errorf("Start with %s in Setup: got %v, want ErrStopped", name, err)
 		}
 
 		opt.Setup = nil
-		again, err := node.Start(t.Context(), dir, node.DefaultConfig(), opt)
+		again, err := host.Start(t.Context(), dir, node.DefaultConfig(), opt)
 		if err != nil {
 			t.Fatalf("Start after %s: %v", name, err)
 		}
@@ -135,7 +144,7 @@ func TestInfoDuringStart(t *testing.T) {
 		a.stop()
 
 		isMember := make(chan struct{})
-		a.onStart = func(n *node.Node, _ *testaccess.Parts) {
+		a.onStart = func(n *node.Node, _ *instance.Instance) {
 			for !n.Info().Member {
 				nw.advance(time.Microsecond)
 			}
@@ -192,7 +201,7 @@ func TestLongLivedStreamsEndOnStopping(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var founder *testNode
 		founder = nw.startFounder(func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) {
+			tn.editOptions = func(o *instance.Options) {
 				o.Services = func(r grpc.ServiceRegistrar) {
 					r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Watch", Streams: []grpc.StreamDesc{{
 						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-founder.Stopping(); return nil },

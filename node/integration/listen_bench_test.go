@@ -11,7 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -38,8 +38,8 @@ func acknowledge(l net.Listener) {
 // An iteration sends 256 MiB in writes of 64 KiB, or opens 200 connections that each carry one byte both ways. Every
 // TLS connection makes a full TLS 1.3 handshake with Ed25519 certificates, whereas only g2g's first dial makes one.
 func BenchmarkListen(b *testing.B) {
-	far, near := benchNode(b, "far", node.Options{}, func(*config.Config) {}), benchNode(b, "near", node.Options{}, func(*config.Config) {})
-	token, _, err := far.Nominate(b.Context(), gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
+	far, near := benchNode(b, "far", instance.Options{}, func(*config.Config) {}), benchNode(b, "near", instance.Options{}, func(*config.Config) {})
+	token, _, err := far.Nominate(b.Context(), node.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
 	testutil.NoError(b, err)
 	testutil.Must(near.Join(b.Context(), token, ""))
 	static := staticTLS(b)

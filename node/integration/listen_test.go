@@ -17,7 +17,6 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -308,7 +307,7 @@ func TestDialReachesOnlyWhomItNames(t *testing.T) {
 		nw.advance(15 * time.Minute)
 		stolen.loseState()
 		stolen.start()
-		testutil.NoError(t, stolen.joinVia(root.newToken(gossip.NominateRequest{}).Reveal(), root))
+		testutil.NoError(t, stolen.joinVia(root.newToken(node.NominateRequest{}).Reveal(), root))
 		testutil.Must(stolen.Listen("db", node.Allow("*")))
 		nw.advance(10 * time.Second)
 		root.expectDial(id.String()+":db", node.ErrRefused, "its ID is evicted")
@@ -462,7 +461,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		laptop.start()
 		early := testutil.Must(laptop.Listen("early", node.Allow("*")))
 		laptop.expectDial("n0:80", node.ErrNoNetwork, "")
-		testutil.Must(laptop.Join(nw.t.Context(), root.newToken(gossip.NominateRequest{Mode: pki.Client}), ""))
+		testutil.Must(laptop.Join(nw.t.Context(), root.newToken(node.NominateRequest{Mode: pki.Client}), ""))
 		_, acceptErr := early.Accept()
 		if _, listenErr := laptop.Listen("late", node.Allow("*")); !errors.Is(listenErr, node.ErrNoPort) || !errors.Is(acceptErr, node.ErrNoPort) {
 			t.Errorf("in client mode: Accept returned %v and Listen %v, want ErrNoPort from both", acceptErr, listenErr)
@@ -591,7 +590,7 @@ func TestMembers(t *testing.T) {
 				t.Fatalf("a new member lists %d members as complete", len(members))
 			}
 		}
-		laptop := testutil.Must(nw.joinWithToken(4, root.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		laptop := testutil.Must(nw.joinWithToken(4, root.newToken(node.NominateRequest{Mode: pki.Client}).Reveal(), root))
 		nodes[3].stop()
 		nw.advance(10 * time.Second)
 		expect(root, true, "n0", "n1", "n2")

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/pki"
@@ -29,7 +30,7 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 
 		// A real token, which is meant for another node, is refused while guesses are suppressed.
 		expectErrorContains(t, mallory.claimAt(founder.Info().Register,
-			founder.newToken(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
+			founder.newToken(node.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
 
 		// The next guess that is listed carries the count of the suppressed ones.
 		nw.advance(eventlog.Spacing)

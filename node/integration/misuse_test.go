@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -19,7 +19,7 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		nw.settle() // the nomination is synced
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		joiner := nw.unauthenticatedAttacker("10.0.9.2", f)
@@ -63,7 +63,7 @@ func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
 		r := mallory.register(f.Info().Register)
 		if err := r.sendClaim(r.claim(mallory, token, mallory.contact())); err != nil {

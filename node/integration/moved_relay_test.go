@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -40,7 +40,7 @@ func runHome(t *testing.T, at string, configure func(*testNode), f func(n *homeN
 		n.updateDNS()
 		for i := 1; i <= 2; i++ {
 			member := nw.startUnjoined(i, n.attach, n.resolveHome, func(tn *testNode) { tn.cfg.Relay.Offer = false })
-			testutil.Must(member.Join(nw.t.Context(), n.home.newToken(gossip.NominateRequest{}), at))
+			testutil.Must(member.Join(nw.t.Context(), n.home.newToken(node.NominateRequest{}), at))
 			n.members = append(n.members, member)
 		}
 		defer n.advance(time.Minute) // for the connections that were never closed
@@ -83,7 +83,7 @@ func TestMovedRelayIsFoundByItsName(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	unchanged := func(*testNode) {}
-	seed := func(tn *testNode) { tn.cfg.Services = []string{homeGossip} }
+	seed := func(tn *testNode) { tn.cfg.Seeds = []string{homeGossip} }
 	advertised := func(tn *testNode) { tn.cfg.Gossip.Advertise = []string{homeGossip} }
 	restartMembers := func(n *homeNetwork) {
 		for _, member := range n.members {

@@ -108,7 +108,7 @@ func (nw *testNetwork) moveWithSeed(gone *testNode, oldAddress string, others []
 		backends = append(backends, a.Info().Gossip)
 	}
 	const seedAddress = "10.8.0.3:7401"
-	gone.cfg.Services = []string{seedAddress}
+	gone.cfg.Seeds = []string{seedAddress}
 	stopBalancer := runLoadBalancer(nw.t, nw, seedAddress, backends)
 	return func() {
 		stopBalancer()

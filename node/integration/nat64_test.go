@@ -10,8 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -41,7 +42,7 @@ func behindNAT64(tn *testNode) {
 	tn.cfg.Gossip.Listen = "[" + ip + "]:0"
 	tn.cfg.Register.Listen = tn.cfg.Gossip.Listen
 	tn.hosts = func() []netip.Addr { return []netip.Addr{netip.MustParseAddr(ip)} }
-	tn.editOptions = func(o *openOptions) { o.HasRoute = netip.Addr.Is6 }
+	tn.editOptions = func(o *instance.Options) { o.HasRoute = netip.Addr.Is6 }
 	tn.resolve = func(context.Context, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("2001:db8:64::192.0.0.170")}, nil
 	}
@@ -106,14 +107,14 @@ func TestJoinWithoutIPv4Route(t *testing.T) {
 			}
 		}
 		program := nw.startUnjoined(1, behindNAT64, withoutDNS64, func(tn *testNode) { tn.editOptions = nil })
-		_, err := program.Join(nw.t.Context(), vm.newToken(gossip.NominateRequest{}), "")
+		_, err := program.Join(nw.t.Context(), vm.newToken(node.NominateRequest{}), "")
 		if err == nil || lookups.Load() > 0 {
 			t.Errorf("join with a custom dialer: got %v after %d lookups, want an error and none", err, lookups.Load())
 		}
 		program.stop()
 
 		laptop := nw.startUnjoined(2, behindNAT64, withoutDNS64)
-		_, err = laptop.Join(nw.t.Context(), vm.newToken(gossip.NominateRequest{}), "")
+		_, err = laptop.Join(nw.t.Context(), vm.newToken(node.NominateRequest{}), "")
 		expectErrorContains(t, err, "(this machine has no IPv4 route, and DNS names no NAT64 gateway)") // commands match this text
 	})
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -29,9 +28,9 @@ func TestNominatorNotReachable(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		known := f.newToken(gossip.NominateRequest{})
+		known := f.newToken(node.NominateRequest{})
 		nw.settle() // n1 learns the first nomination
-		unknown := f.newToken(gossip.NominateRequest{})
+		unknown := f.newToken(node.NominateRequest{})
 		nominatorID := f.ID()
 		f.stop() // before the second nomination can spread
 
@@ -69,7 +68,7 @@ func TestNominatorUnknownToTheAcceptor(t *testing.T) {
 		// n1, the acceptor, is down while n2, the nominator, joins. It returns only after the founder has stopped.
 		n1.stop()
 		n2 := nw.joinServer(2, f)
-		token := n2.newToken(gossip.NominateRequest{})
+		token := n2.newToken(node.NominateRequest{})
 		f.stop()
 		n1.start()
 		if n1.peer(n2.ID()) != nil {
@@ -104,7 +103,7 @@ func TestImpostorAtTheNominatorsAddress(t *testing.T) {
 		// address.
 		n1 := nw.joinServer(1, f)
 		n1.stop()
-		token := f.newToken(gossip.NominateRequest{Addresses: []string{mallory.serve(fake)}})
+		token := f.newToken(node.NominateRequest{Addresses: []string{mallory.serve(fake)}})
 		f.stop()
 		n1.start() // it knows no peers yet
 		joiner := nw.startUnjoined(3)

@@ -102,7 +102,7 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 			return strings.Contains(strings.Join(ruled.Warnings, "\n"), "may not enforce the change: old;")
 		}
 		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
-		if !namesOld(testutil.Must(root.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: change}))) {
+		if !namesOld(testutil.Must(root.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: change}))) {
 			t.Error("a change of roles does not warn of the old member")
 		}
 
@@ -127,7 +127,7 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 func TestOldNodeCannotRegister(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
-		token := root.newToken(gossip.NominateRequest{})
+		token := root.newToken(node.NominateRequest{})
 		old := nw.unauthenticatedAttacker("10.9.0.1", root)
 		record := old.contact(asOldRelease)
 
@@ -187,7 +187,7 @@ func TestNodeDoesNotJoinAtOldAcceptor(t *testing.T) {
 		joiner := nw.startUnjoined(1)
 
 		for _, standing := range []bool{false, true} {
-			_, err := joiner.Join(context.Background(), root.newToken(gossip.NominateRequest{Standing: standing}), address)
+			_, err := joiner.Join(context.Background(), root.newToken(node.NominateRequest{Standing: standing}), address)
 			if !errors.Is(err, node.ErrRefused) || !errors.Is(err, reason.OldRelease) {
 				t.Errorf("standing token: %t; got %v, want ErrRefused because of the old release", standing, err)
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 )
@@ -107,7 +108,7 @@ func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 }
 
 // patient sets Options.Patient, so that the node's sessions outlast a peer's outage.
-func patient(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Patient = true } }
+func patient(tn *testNode) { tn.editOptions = func(o *instance.Options) { o.Patient = true } }
 
 // impatient turns patience off, both in the options and for forwards.
 func impatient(tn *testNode) {

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -264,7 +265,7 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 				n := newOutageNetwork(nw, 0)
 				stalled := new(atomic.Bool)
 				defer n.close()
-				n.provider = n.addProvider(func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Stalled = stalled.Load } })
+				n.provider = n.addProvider(func(tn *testNode) { tn.editOptions = func(o *instance.Options) { o.Stalled = stalled.Load } })
 				n.caller = n.addCaller()
 				n.converge()
 				sessions := n.openAll()
@@ -474,7 +475,7 @@ func TestDialChecksTheChainInTheHandshake(t *testing.T) {
 	runOutage(t, func(n *outageNetwork) {
 		evictor := n.provider
 		stalled := new(atomic.Bool)
-		db := n.joinServer(9, evictor, func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Stalled = stalled.Load } })
+		db := n.joinServer(9, evictor, func(tn *testNode) { tn.editOptions = func(o *instance.Options) { o.Stalled = stalled.Load } })
 		n.nodes = append(n.nodes, db)
 		n.converge()
 		id := db.ID()
@@ -485,7 +486,7 @@ func TestDialChecksTheChainInTheHandshake(t *testing.T) {
 		// It joins again with the same identity, this time through the founder.
 		db.loseState()
 		db.start()
-		testutil.NoError(n.t, db.joinVia(n.founder.newToken(gossip.NominateRequest{}).Reveal(), n.founder))
+		testutil.NoError(n.t, db.joinVia(n.founder.newToken(node.NominateRequest{}).Reveal(), n.founder))
 		go n.serveEcho(testutil.Must(db.Listen("echo", node.Allow("*"))))
 		n.converge()
 		n.caller.expectDial(id.String()+":echo", node.ErrRefused, "its ID is evicted")

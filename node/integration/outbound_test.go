@@ -94,7 +94,7 @@ func TestMemberBehindASlowProxy(t *testing.T) {
 			behindProxy(tn)
 			withEcho(tn)
 			tn.cfg.Gossip.Advertise = []string{"192.168.1.2:7401"} // unreachable, so it needs a relay
-			tn.cfg.Services = []string{"vm.example:443"}
+			tn.cfg.Seeds = []string{"vm.example:443"}
 		})
 		edge.awaitRelayEvent(time.Minute, "now reachable through relay")
 		nw.advance(5 * time.Second)

@@ -41,7 +41,7 @@ func TestProgramsServeAndCall(t *testing.T) {
 			peers[0].Addresses[0] != f.Info().Gossip {
 			t.Errorf("Peers = %+v, %v; want only n0, as an alive server", peers, err)
 		}
-		clients := n1.Clients()
+		clients := n1.parts.Self.Member().Pool.Clients()
 		if len(clients) != 1 || clients[0].ID != f.ID() || clients[0].State != connectivity.Ready || clients[0].Calls < 4 || clients[0].Failures != 0 {
 			t.Errorf("Clients = %+v, want one ready connection to n0 with at least 4 calls and no failures", clients)
 		}
@@ -94,8 +94,8 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 		}
 		unjoined := nw.newNode(4)
 		unjoined.start()
-		if _, err := unjoined.Dial(context.Background(), "n1"); !errors.Is(err, node.ErrNoNetwork) || unjoined.Clients() != nil {
-			t.Errorf("Dial before joining: got %v, want ErrNoNetwork and no clients", err)
+		if _, err := unjoined.Dial(context.Background(), "n1"); !errors.Is(err, node.ErrNoNetwork) {
+			t.Errorf("Dial before joining: got %v, want ErrNoNetwork", err)
 		}
 		stopAll([]*testNode{f, n1, n2, client, unjoined})
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -23,7 +24,6 @@ func registerHealth(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, 
 func TestAbsentListIsInvalid(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		t, n := nw.t, nw.startFounder(withEcho)
-		peer := nw.joinServer(1, n)
 		defer testutil.Must(n.Listen("db", node.Allow())).Close()
 		closing := func(conn *grpc.ClientConn, err error) error {
 			if err != nil {
@@ -37,7 +37,6 @@ func TestAbsentListIsInvalid(t *testing.T) {
 			"SetAllow of a service":  func(l node.AllowList) error { return n.SetAllow("test.Echo", l) },
 			"SetAllow of a listener": func(l node.AllowList) error { return n.SetAllow("db", l) },
 			"NewClientAllowing":      func(l node.AllowList) error { return closing(n.NewClientAllowing("g2g:///test.Echo", l)) },
-			"DialAllowing":           func(l node.AllowList) error { return closing(n.DialAllowing(t.Context(), peer.name, l)) },
 			"DialOptions":            func(l node.AllowList) error { _, err := n.DialOptions(l); return err },
 			"HandleQuery":            func(l node.AllowList) error { return n.HandleQuery("a", l, emptyAnswer) },
 			"AuthorizeQuery":         func(l node.AllowList) error { return n.AuthorizeQuery(t.Context(), l) },
@@ -88,7 +87,7 @@ func TestDefaultListOfServices(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		caller := nw.startFounder()
 		server := nw.joinServer(1, caller, withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) {
+			tn.editOptions = func(o *instance.Options) {
 				o.GRPCServer = func(s *grpc.Server) { registerHealth(s) }
 				o.Allow = map[string]node.AllowList{"*": node.Allow("*"), "grpc.health.v1.Health": node.Allow()}
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -221,7 +222,7 @@ func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow()} }
+			tn.editOptions = func(o *instance.Options) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow()} }
 		})
 		caller := nw.joinServer(1, f)
 		conn := caller.dialPeer("n0")

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -137,7 +138,7 @@ func TestCheckTestsEachProvider(t *testing.T) {
 func TestCheckOfGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		provider := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow()} }
+			tn.editOptions = func(o *instance.Options) { o.Allow = map[string]node.AllowList{"test.Echo": node.Allow()} }
 		})
 		caller := nw.joinServer(1, provider)
 		nw.waitFor(10*time.Second, "the service is known", func() bool { return len(caller.Serving("test.Echo")) == 1 })

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/encoding/gzip"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -100,7 +101,7 @@ func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 		stopped, running := nw.backend(), nw.backend()
 		first := nw.startFounder(routing(stopped))
 		caller := nw.joinClient(2, first, forwarding, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Standalone = true }
+			tn.editOptions = func(o *instance.Options) { o.Standalone = true }
 		})
 		budget := caller.parts.Services.Calls.Budget()
 		budget.SetMemory(memory) // as in a container with twice that

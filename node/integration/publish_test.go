@@ -15,13 +15,12 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // loadInTwoBatches loads the samples, half of them in each batch.
-func (tn *testNode) loadInTwoBatches(samples ...[]float32) (report.Loaded, error) {
+func (tn *testNode) loadInTwoBatches(samples ...[]float32) (node.Loaded, error) {
 	batches := [][][]float32{samples[:len(samples)/2], samples[len(samples)/2:]}
 	return tn.LoadData(context.Background(), func() ([][]float32, bool, error) {
 		if len(batches) == 0 {
@@ -51,7 +50,7 @@ func (tn *testNode) peerRecord(t *testing.T, id pki.ID) *gossip.Peer {
 // sequence returns the sequence number of the node's own data signature, which advances with each heartbeat.
 func (tn *testNode) sequence(t *testing.T) uint64 {
 	t.Helper()
-	s, err := tn.ShowSignature(context.Background(), pki.ID{})
+	s, err := tn.parts.Admin().ShowSignature(context.Background(), pki.ID{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +70,7 @@ func TestCorruptSamplesStopHeartbeats(t *testing.T) {
 		if after := a.sequence(t); after < before+4 || after > before+6 {
 			t.Errorf("in 5s, the heartbeat sequence went from %d to %d, want about 5 more", before, after)
 		}
-		s, err := a.ShowSignature(context.Background(), pki.ID{})
+		s, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{})
 		if err != nil || s.Count != 2 || s.Mean[0] != 2 {
 			t.Fatalf("ShowSignature = %+v, %v; want 2 samples with a first mean of 2", s, err)
 		}
@@ -141,7 +140,7 @@ func TestApplicationPublishes(t *testing.T) {
 		if peer == nil || !peer.Comparable || peer.Distance <= 0 || len(peer.Summary.Mean) != 128 {
 			t.Fatalf("got peer %+v, want a comparable signature with a positive divergence and a summary of 128 means", peer)
 		}
-		s, err := a.ShowSignature(context.Background(), b.ID())
+		s, err := a.parts.Admin().ShowSignature(context.Background(), b.ID())
 		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Distance-peer.Distance) > 0.1 {
 			t.Errorf("ShowSignature = %+v, %v; want the full published signature", s, err)
 		}
@@ -175,7 +174,7 @@ func TestApplicationPublishes(t *testing.T) {
 		if _, err := b.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 9}); !errors.Is(err, nodeerr.ErrBusy) {
 			t.Errorf("second Publish at the same time: got %v, want ErrBusy", err)
 		}
-		if _, err := a.ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
+		if _, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
 			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
 	})

@@ -14,6 +14,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 // BenchmarkQuery compares complete queries on eight nodes with plain gRPC calls over mTLS to the
@@ -86,12 +88,12 @@ func BenchmarkQuery(b *testing.B) {
 }
 
 // queryNodes starts a network on loopback whose nodes answer the query "echo".
-func queryNodes(b *testing.B, size int) []*node.Node {
+func queryNodes(b *testing.B, size int) []*host.Node {
 	ctx := context.Background()
-	nodes := []*node.Node{benchNode(b, "far", node.Options{}, func(*config.Config) {})}
+	nodes := []*host.Node{benchNode(b, "far", instance.Options{}, func(*config.Config) {})}
 	token, _, err := nodes[0].Nominate(ctx, node.NominateRequest{Uses: uint32(size)})
 	for i := 1; i < size && err == nil; i++ {
-		nodes = append(nodes, benchNode(b, fmt.Sprint("n", i), node.Options{}, func(*config.Config) {}))
+		nodes = append(nodes, benchNode(b, fmt.Sprint("n", i), instance.Options{}, func(*config.Config) {}))
 		_, err = nodes[i].Join(ctx, token, "")
 	}
 	for _, n := range nodes {

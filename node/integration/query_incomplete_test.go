@@ -303,7 +303,7 @@ func (m *turnover) queryDuring(what string, change func()) {
 				m.nw.advance(pause)
 				r, err := asker.Query(t.Context(), webQuery)
 				silent := lists.Filter(steady, func(name string) bool {
-					return !slices.ContainsFunc(r.Answers, func(a node.Answer) bool { return a.Name == name })
+					return !slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return a.Name == name })
 				})
 				if err != nil || len(silent) > 0 {
 					t.Errorf("query from %s during %s: no answer from %v, missed %v: %v", asker.name, what, silent, r.Missed, err)

@@ -78,7 +78,7 @@ func TestQueryOfAStoppingNodeFails(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
-		_, err := nodes[0].parts.Admin.Query(nw.t.Context(), node.Query{Name: "slow", Budget: 20 * time.Second})
+		_, err := nodes[0].parts.Admin().Query(nw.t.Context(), node.Query{Name: "slow", Budget: 20 * time.Second})
 		if !errors.Is(err, node.ErrStopped) {
 			t.Errorf("got error %v, want %v", err, node.ErrStopped)
 		}

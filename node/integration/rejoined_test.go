@@ -38,7 +38,7 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 		root := nw.startFounder()
 		ops := nw.joinServer(1, root)
 		other := nw.joinServer(2, root)
-		laptop := testutil.Must(nw.joinWithToken(3, ops.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), ops))
+		laptop := testutil.Must(nw.joinWithToken(3, ops.newToken(node.NominateRequest{Mode: pki.Client}).Reveal(), ops))
 		nw.advance(5 * time.Second)
 		id := laptop.ID()
 		laptop.stop()
@@ -51,7 +51,7 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 		rejoin := func(issuer *testNode) {
 			laptop.loseState()
 			laptop.start()
-			testutil.NoError(t, laptop.joinVia(issuer.newToken(gossip.NominateRequest{}).Reveal(), issuer))
+			testutil.NoError(t, laptop.joinVia(issuer.newToken(node.NominateRequest{}).Reveal(), issuer))
 		}
 		// expect lets the latest change spread, and checks the status of the laptop's call to the provider.
 		expect := func(what string, want codes.Code) {
@@ -120,7 +120,7 @@ func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 		servers := []*testNode{nw.joinServer(1, root)}
 		servers = append(servers, nw.joinServer(2, servers[0]), nw.joinServer(3, servers[0]))
 		nw.waitForAlivePeers(time.Minute, append([]*testNode{root}, servers...), 3)
-		token := root.newToken(gossip.NominateRequest{Mode: pki.Client, Standing: true, Life: time.Hour}).Reveal()
+		token := root.newToken(node.NominateRequest{Mode: pki.Client, Standing: true, Life: time.Hour}).Reveal()
 
 		// The client joins while the root is down, so that it connects only to the other servers.
 		root.stop()
@@ -152,7 +152,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(root.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -85,7 +86,7 @@ func (n *siteNetwork) join(tn *testNode, site string, acceptor *testNode, mode p
 	n.t.Helper()
 	const nodePort = "10.200.0.1:30402"
 	n.route(nodePort, acceptor.cfg.Register.Listen, site)
-	joined, err := tn.Join(n.t.Context(), acceptor.newToken(gossip.NominateRequest{Mode: mode}), nodePort)
+	joined, err := tn.Join(n.t.Context(), acceptor.newToken(node.NominateRequest{Mode: mode}), nodePort)
 	if err != nil {
 		n.t.Fatalf("join %s: %v", tn.name, err)
 	}

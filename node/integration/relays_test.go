@@ -22,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/data/summary"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -468,7 +469,7 @@ func TestRelayedMemberByStandingToken(t *testing.T) {
 		latestToken := new(atomic.Pointer[string])
 		latestToken.Store(new(pub.newStandingToken(2 * time.Minute)))
 		renewing := func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Renew = func() (string, error) { return *latestToken.Load(), nil } }
+			tn.editOptions = func(o *instance.Options) { o.Renew = func() (string, error) { return *latestToken.Load(), nil } }
 		}
 		n.edges = n.joinManyWithToken(100, 1, *latestToken.Load(), pub, n.hide)
 		n.edges = append(n.edges, n.joinManyWithToken(101, 1, *latestToken.Load(), pub, n.hide, renewing)...)

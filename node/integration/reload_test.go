@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
@@ -25,16 +25,16 @@ var reloads = map[string]struct {
 		func(f, n *testNode) bool { return f.peer(n.ID()).Name == "renamed" && n.Info().Name == "renamed" },
 	},
 	"services": {
-		func(c *config.Config) { c.Services = []string{"mesh.example:7401"} },
+		func(c *config.Config) { c.Seeds = []string{"mesh.example:7401"} },
 		func(f, n *testNode) bool {
-			list, err := n.Services(context.Background())
+			list, err := n.parts.Admin().Services(context.Background())
 			return err == nil && len(list) == 1 && list[0].Origin == "config" && list[0].Visits > 0 && len(f.peer(n.ID()).Services) == 1
 		},
 	},
 	"gossip.advertise": {
 		func(c *config.Config) { c.Gossip.Advertise = []string{"outer.example:7401"} },
 		func(f, n *testNode) bool {
-			token := n.newToken(gossip.NominateRequest{})
+			token := n.newToken(node.NominateRequest{})
 			return slices.Equal(f.peer(n.ID()).Addresses, []string{"outer.example:7401"}) && strings.HasPrefix(token.Addresses[0], "outer.example:")
 		},
 	},
@@ -119,15 +119,15 @@ func TestReloadRefusals(t *testing.T) {
 		expectErrorContains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
 		large := f.cfg
 		large.Name = "large"
-		for i := range config.MaxServices {
-			large.Services = append(large.Services, fmt.Sprintf("%sn%d.example:7401", strings.Repeat("a-label-that-is-rather-long.", 7), i))
+		for i := range config.MaxSeeds {
+			large.Seeds = append(large.Seeds, fmt.Sprintf("%sn%d.example:7401", strings.Repeat("a-label-that-is-rather-long.", 7), i))
 		}
 		expectErrorContains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		nw.advance(2 * time.Second)
 		if now := f.parts.Self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
 			t.Errorf("a refused configuration changed the member record: %+v", now)
 		}
-		if err := f.AddService(context.Background(), "added.example:7401"); err != nil {
+		if err := f.parts.Admin().AddService(context.Background(), "added.example:7401"); err != nil {
 			t.Error(err)
 		}
 
@@ -135,7 +135,7 @@ func TestReloadRefusals(t *testing.T) {
 		needsRestart := f.cfg
 		needsRestart.Register.Listen = "10.0.0.1:0"
 		needsRestart.Leaf.Life = time.Hour
-		needsRestart.Services = []string{"mesh.example:7401"}
+		needsRestart.Seeds = []string{"mesh.example:7401"}
 		f.reload(needsRestart)
 		if got := f.parts.Self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
 			t.Errorf("got seed addresses %v, want the added and the configured one", got)
@@ -152,7 +152,7 @@ func TestReloadRefusals(t *testing.T) {
 		cfg := n.cfg
 		cfg.Name = "renamed"
 		n.reload(cfg)
-		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
+		if _, err := n.Join(context.Background(), f.newToken(node.NominateRequest{}), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(5*time.Second, "the peer sees the new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
@@ -167,9 +167,9 @@ func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
 		cfg := f.cfg
 		cfg.Name = "renamed"
 		f.reload(cfg)
-		_, err := f.parts.Admin.ReloadConfig(context.Background())
+		_, err := f.parts.Admin().ReloadConfig(context.Background())
 		expectErrorContains(t, err, "does not support reloading")
-		got := f.parts.Admin.Config()
+		got := f.parts.Admin().Config()
 		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
 		if got.Reloadable || !slices.Contains(got.Settings, want) {
 			t.Errorf("Config() = %+v, want it not reloadable and with %+v", got, want)

@@ -100,7 +100,7 @@ func (m *verdictModel) change(origin *testNode) {
 		testutil.Must(origin.ReplaceData(context.Background(), readRows(rows)))
 	default:
 		m.loaded[origin] = nil
-		testutil.Must(origin.ClearData(context.Background(), false))
+		testutil.Must(origin.parts.Admin().ClearData(context.Background(), false))
 	}
 	m.replicated(origin) // the peers' reports are all from before the change
 }
@@ -248,7 +248,7 @@ func TestMissingCapacityIsReported(t *testing.T) {
 		nw.waitFor(30*time.Second, "only the node that replicates reports missing capacity", func() bool {
 			return a.replication().DataOverCapacity && !b.replication().DataOverCapacity
 		})
-		testutil.Must(a.ClearData(context.Background(), false))
+		testutil.Must(a.parts.Admin().ClearData(context.Background(), false))
 		nw.waitFor(30*time.Second, "neither node reports missing capacity", overCapacity(false))
 		stopAll(nodes)
 	})
@@ -264,7 +264,7 @@ func TestNoProgressAfterADeletion(t *testing.T) {
 		nodes := []*testNode{a, b}
 		a.loadSeries(0, 3)
 		nw.waitFor(time.Minute, "the peer has the origin's data signature", func() bool { return b.peer(a.ID()).Comparable })
-		testutil.Must(a.ClearData(context.Background(), false))
+		testutil.Must(a.parts.Admin().ClearData(context.Background(), false))
 		nw.waitForSamples(time.Minute, nodes, 0)
 		nw.advance(2 * time.Second)
 		if expected := b.replication().DataExpected; expected > 0 {

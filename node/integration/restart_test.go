@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 	"github.com/g2g-net/g2g/node/view"
 )
@@ -28,7 +29,7 @@ func (readyProgram) CheckRestart(context.Context) (id, path string, err error) {
 }
 
 func (tn *testNode) restartInPlace() error {
-	_, err := tn.parts.Admin.(interface {
+	_, err := tn.parts.Admin().(interface {
 		Restart() (report.Restart, error)
 	}).Restart()
 	return err
@@ -40,7 +41,7 @@ func TestRestartRefusesToLoseUnsavedState(t *testing.T) {
 		founder := nw.startFounder()
 		removed := nw.joinServer(1, founder)
 		n := nw.joinServer(2, founder, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Reloader = readyProgram{} }
+			tn.editOptions = func(o *instance.Options) { o.Reloader = readyProgram{} }
 		})
 		nw.settle()
 

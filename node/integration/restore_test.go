@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -72,7 +73,7 @@ func TestCloneOfARestartedNodeIsDetected(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				f := nw.startFounder()
 				n1, n2 := nw.startUnjoined(1), nw.joinServer(2, f)
-				if _, err := n1.Join(context.Background(), f.newToken(gossip.NominateRequest{Mode: mode}), ""); err != nil {
+				if _, err := n1.Join(context.Background(), f.newToken(node.NominateRequest{Mode: mode}), ""); err != nil {
 					t.Fatal(err)
 				}
 				nw.settle()
@@ -139,7 +140,7 @@ func TestTwoCopiesOfAClient(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.startUnjoined(1)
-		if _, err := n1.Join(context.Background(), f.newToken(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
+		if _, err := n1.Join(context.Background(), f.newToken(node.NominateRequest{Mode: pki.Client}), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.settle()
@@ -171,7 +172,7 @@ func TestTwoCopiesOfAClient(t *testing.T) {
 func TestStolenDiskHoldsNoToken(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		secret := token.Reveal()
 		raw, err := base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding).DecodeString(strings.TrimPrefix(secret, "g2gs1_"))
 		if err != nil {
@@ -197,7 +198,7 @@ func TestRolledBackNodeRejoins(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := n1.newToken(gossip.NominateRequest{})
+		token := n1.newToken(node.NominateRequest{})
 		nw.settle()
 		n1.stop()
 		backup := n1.backup()

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -27,7 +28,7 @@ import (
 // unresumable makes a node's connections end with their sockets. It must follow patient.
 func unresumable(tn *testNode) {
 	edit := tn.editOptions
-	tn.editOptions = func(o *openOptions) {
+	tn.editOptions = func(o *instance.Options) {
 		if edit != nil {
 			edit(o)
 		}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -71,16 +70,16 @@ func (m *retirementModel) build() {
 	first := m.startFounder()
 	root := &modelServer{testNode: first, id: first.ID()}
 	m.servers = []*modelServer{root}
-	add := func(parent *modelServer, req gossip.NominateRequest) *modelServer {
+	add := func(parent *modelServer, req node.NominateRequest) *modelServer {
 		tn := parent.admit(len(m.servers), req)
 		m.servers = append(m.servers, &modelServer{testNode: tn, id: tn.ID(), parent: parent})
 		m.settle()
 		return m.servers[len(m.servers)-1]
 	}
-	add(root, gossip.NominateRequest{})
-	add(root, gossip.NominateRequest{})
-	upper := add(root, gossip.NominateRequest{MayGrant: roleSet("web")})
-	lower := add(upper, gossip.NominateRequest{MayGrant: roleSet("web")})
+	add(root, node.NominateRequest{})
+	add(root, node.NominateRequest{})
+	upper := add(root, node.NominateRequest{MayGrant: roleSet("web")})
+	lower := add(upper, node.NominateRequest{MayGrant: roleSet("web")})
 
 	for i := range 3 {
 		upper.laptops = append(upper.laptops, upper.admitLaptop(10+i))
@@ -200,7 +199,7 @@ func (m *retirementModel) retire(signer *modelServer) {
 // forgetServer has a running server ask the network to forget a stopped one.
 func (m *retirementModel) forgetServer(s *modelServer) {
 	if operator := lists.Find(m.servers, (*modelServer).runs); operator != nil {
-		_, err := operator.parts.Admin.Forget(m.t.Context(), []pki.ID{s.id})
+		_, err := operator.parts.Admin().Forget(m.t.Context(), []pki.ID{s.id})
 		m.note("%s forgets %s: %v", operator.name, s.name, err)
 		s.forgotten = true
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -178,7 +179,7 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 		stop := runLoadBalancer(t, nw, seedAddress, backends)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
-			a.cfg.Services = []string{seedAddress}
+			a.cfg.Seeds = []string{seedAddress}
 			a.start()
 		}
 		took := nw.waitForAlivePeers(2*time.Minute, nodes, 5)
@@ -217,7 +218,7 @@ func checkSeed(t *testing.T, a *testNode, seedAddress string) (self int) {
 			}
 		}
 	}
-	list, err := a.Services(context.Background())
+	list, err := a.parts.Admin().Services(context.Background())
 	if err != nil || len(list) != 1 || list[0].Address != seedAddress || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
 		t.Errorf("%s: got seed addresses %+v, %v; want the configured one, visited without an error", a.name, list, err)
 		return 0
@@ -236,13 +237,13 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		b := nw.joinServer(1, a)
 		nodes := []*testNode{a, b}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		if err := a.AddService(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Admin().AddService(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		// peerLists returns a condition that holds when b lists want seed addresses, which it has learned from a.
 		peerLists := func(want int) func() bool {
 			return func() bool {
-				list, err := b.Services(context.Background())
+				list, err := b.parts.Admin().Services(context.Background())
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
@@ -251,11 +252,11 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		a.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", peerLists(1))
-		if err := a.RemoveService(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Admin().RemoveService(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", peerLists(0))
-		if err := a.RemoveService(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
+		if err := a.parts.Admin().RemoveService(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removing the seed address again: got %v, want an error", err)
 		}
 		stopAll(nodes)
@@ -305,7 +306,7 @@ func TestDialBackFails(t *testing.T) {
 		cfg := n.cfg
 		cfg.Gossip.Advertise = []string{"nowhere.example:7401"}
 		n.reload(cfg)
-		joined, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), "")
+		joined, err := n.Join(context.Background(), f.newToken(node.NominateRequest{}), "")
 		if err != nil || !strings.HasPrefix(joined.Warning, "dial back to [nowhere.example:7401]: ") {
 			t.Errorf("Join: got %v and the warning %q, want a warning about the dial back", err, joined.Warning)
 		}

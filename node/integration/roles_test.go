@@ -21,10 +21,10 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -46,7 +46,7 @@ func (tn *testNode) assignRoles(to pki.ID, roles ...string) {
 
 // roleToken returns a standing token that grants one role.
 func (tn *testNode) roleToken(role string, life time.Duration) pki.Token {
-	return tn.newToken(gossip.NominateRequest{Standing: true, Life: life, Roles: roleSet(role)})
+	return tn.newToken(node.NominateRequest{Standing: true, Life: life, Roles: roleSet(role)})
 }
 
 // allowing applies change, and then restricts every route and forward to the given entries.
@@ -133,12 +133,9 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 		nw.waitFor(10*time.Second, "both are known", func() bool { return len(caller.Serving(backendName)) == 2 })
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		program := testutil.Must(caller.NewClientAllowing("g2g:///"+backendName, node.Allow("role:db")))
-		byName := testutil.Must(caller.DialAllowing(nw.t.Context(), db.name, node.Allow("role:db")))
-		toImpostor := testutil.Must(caller.DialAllowing(nw.t.Context(), impostor.name, node.Allow("role:db")))
 		// The code with which each connection fails when no provider has the role.
-		refusals := map[*grpc.ClientConn]codes.Code{forward: codes.PermissionDenied, program: codes.Unavailable, byName: codes.Unavailable}
-		defer func() { _ = errors.Join(forward.Close(), program.Close(), byName.Close(), toImpostor.Close()) }()
-		nw.expectCall(toImpostor, codes.Unavailable)
+		refusals := map[*grpc.ClientConn]codes.Code{forward: codes.PermissionDenied, program: codes.Unavailable}
+		defer func() { _ = errors.Join(forward.Close(), program.Close()) }()
 		streams := map[chat]codes.Code{}
 		for conn, code := range refusals {
 			for range 8 {
@@ -161,14 +158,14 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 		for s, code := range streams {
 			nw.expectCode("a stream after the removal", s.ping(), code)
 		}
-		expectRefusals(forward, program, byName)
+		expectRefusals(forward, program)
 		root.assignRoles(db.ID(), "db")
 		for conn := range refusals {
 			nw.expectCall(conn, codes.OK)
 		}
 		db.stop()
 		nw.advance(time.Second)
-		expectRefusals(forward, program, byName)
+		expectRefusals(forward, program)
 		expectContains(t, "the advice", caller.advice(), "which accepts role:db; g2g roles set "+impostor.ID().String()+" db")
 		if got := fake.all(); len(got) > 0 || slices.Contains(genuine.all(), "secret") || impostor.serviceStats().Calls > 0 {
 			t.Errorf("the impostor got %q and the real provider %q, want no call to a provider without the role",
@@ -299,7 +296,7 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		sent := plain.broadcastEventFrom(web)
 		testutil.NoError(t, plain.AuthorizeBroadcast(sent, node.Allow("role:web")))
 		restart(plain)
-		go func() { _ = plain.Leave(nw.t.Context()) }()
+		go func() { _ = plain.parts.Leave(nw.t.Context()) }()
 		if err := plain.AuthorizeBroadcast(sent, node.Allow("role:web")); !errors.Is(err, node.ErrStopped) {
 			t.Errorf("AuthorizeBroadcast while the node stops: got %v, want ErrStopped", err)
 		}
@@ -315,7 +312,7 @@ func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 		root, ops, guest, web := nodes[0], nodes[1], nodes[2], nodes[3]
 		root.assignRoles(ops.ID(), "ops")
 		root.assignRoles(guest.ID(), "guest")
-		var reportRoles fanout.Handler = func(ctx context.Context, _ []byte) ([]byte, error) {
+		var reportRoles node.QueryHandler = func(ctx context.Context, _ []byte) ([]byte, error) {
 			sender, _ := node.SenderFrom(ctx)
 			hop, _ := node.CallerFrom(ctx)
 			return fmt.Append(nil, sender.Roles, " through ", hop.Roles), nil
@@ -349,7 +346,7 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 				return dial(ctx, to)
 			}
 			tn.services = (&echoService{onCaller: func(c node.Caller) { seen = c }}).register
-			tn.editOptions = func(o *openOptions) {
+			tn.editOptions = func(o *instance.Options) {
 				o.Allow = map[string]node.AllowList{"test.Echo": node.Allow("role:web")}
 				o.UnaryInterceptors = append(o.UnaryInterceptors, func(ctx context.Context, in any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 					leaked = leaked || metadata.ValueFromIncomingContext(ctx, inflight.Grants) != nil
@@ -418,7 +415,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 			mounted := new(atomic.Pointer[pki.Token])
 			mounted.Store(new(root.roleToken(role, time.Hour)))
 			return nw.joinManyWithToken(i, 1, mounted.Load().Reveal(), root, change, func(tn *testNode) {
-				tn.editOptions = func(o *openOptions) {
+				tn.editOptions = func(o *instance.Options) {
 					o.Renew = func() (string, error) { return mounted.Load().Reveal(), nil }
 					o.Stalled = func() bool { return role == "db" && stalled.Load() }
 				}
@@ -483,7 +480,7 @@ func TestRolesThroughARelay(t *testing.T) {
 		root, caller, provider := n.public[0], n.edges[0], n.edges[1]
 		testutil.NoError(t, provider.SetAllow("test.Echo", node.Allow("role:web")))
 		root.assignRoles(root.ID(), "db", "web") // the roles of the relay do not count
-		conn := testutil.Must(caller.DialAllowing(n.t.Context(), provider.name, node.Allow("role:db")))
+		conn := testutil.Must(caller.NewClientAllowing("g2g:///test.Echo", node.Allow("role:db")))
 		defer conn.Close()
 		n.expectCode("to a provider without its role", callEcho(conn, 0), codes.Unavailable)
 		root.assignRoles(provider.ID(), "db")

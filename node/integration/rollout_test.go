@@ -13,18 +13,17 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/linked"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// readyWithBackends reports whether /readyz/backends would succeed. It repeats the logic of package monitor, because
-// importing that package would suppress a warning that other tests expect.
+// readyWithBackends reports whether /readyz/backends would succeed.
 func (tn *testNode) readyWithBackends() bool {
-	p := testutil.Must(tn.Picture(context.WithValue(context.Background(), linked.ConfirmBackends{}, true)))
-	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(p.Routes, func(r report.Rule) bool { return r.Error != "" })
+	p := testutil.Must(tn.Picture(context.Background()))
+	routes := tn.parts.Services.ConfirmBackends(context.Background())
+	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(routes, func(r report.Rule) bool { return r.Error != "" })
 }
 
 // TestRolloutFailsNoCall replaces a service's only pod twice, as the Deployment in docs/kubernetes.md

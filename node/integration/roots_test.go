@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -83,7 +84,7 @@ func TestJoinRootRefusesOtherChains(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		joiner := nw.startUnjoined(1)
-		token := f.newToken(gossip.NominateRequest{Standing: true})
+		token := f.newToken(node.NominateRequest{Standing: true})
 		defer expectUnchanged(f, joiner)()
 		for _, chain := range []pki.Chain{f.parts.Self.Member().Chain(), testutil.Must(token.Admit(f.genesis(), joiner.parts.Self.Identity.Key(), time.Now()))} {
 			_, _, err := joiner.parts.Enroller.JoinRoot(context.Background(), f.Info().Register, chain.Bytes())
@@ -99,7 +100,7 @@ func TestFormerMemberCannotBecomeARoot(t *testing.T) {
 		f := nw.startFounder()
 		former := nw.joinServer(1, f)
 		former.stop()
-		testutil.Must(node.LeaveNetwork(former.dir))
+		testutil.Must(host.LeaveNetwork(former.dir))
 		former.start()
 		_, _, err := former.parts.Enroller.JoinRoot(context.Background(), f.Info().Register, former.rootChain(f.founderKey(), f.genesis()).Bytes())
 		expectErrorContains(nw.t, err, "a root needs a new data directory")
@@ -118,7 +119,7 @@ func TestSeedReportsAnEviction(t *testing.T) {
 		next := nw.joinRoot(2, first.founderKey(), first)
 		nw.advance(5 * time.Second)
 		first.stop()
-		laptop.cfg.Services = []string{next.Info().Gossip}
+		laptop.cfg.Seeds = []string{next.Info().Gossip}
 		laptop.start()
 		nw.waitFor(time.Minute, "the laptop reports its eviction", func() bool { return laptop.gossipSnapshot().Evicted != "" })
 	})

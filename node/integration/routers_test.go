@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 // routers puts each node of a test network behind a router that can break its connections, one end at a time, and that
@@ -72,7 +73,7 @@ func (r *routers) attach(tn *testNode) {
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) { return r.dial(ctx, tn, address) }
 
 	edit := tn.editOptions
-	tn.editOptions = func(o *openOptions) {
+	tn.editOptions = func(o *instance.Options) {
 		if edit != nil {
 			edit(o)
 		}

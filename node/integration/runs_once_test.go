@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 const payService, payMethod = "shop.Pay", "/shop.Pay/Do"
@@ -105,7 +106,7 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 func TestGatewayMayPassOnTrailers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		strict := nw.startFounder(payWith(nil), func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Allow = map[string]node.AllowList{payService: node.Allow()} }
+			tn.editOptions = func(o *instance.Options) { o.Allow = map[string]node.AllowList{payService: node.Allow()} }
 		})
 		gateway := nw.joinServer(1, strict, payWith(func(tn *testNode, s grpc.ServerStream) error {
 			trailer, err := payAsStream(s.Context(), tn.dialPeer("n0"))

@@ -39,7 +39,7 @@ func TestAllMoveAtOnce(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const seedAddress = "10.8.0.4:7401"
-		nodes := []*testNode{nw.startFounder(func(tn *testNode) { tn.cfg.Services = []string{seedAddress} })}
+		nodes := []*testNode{nw.startFounder(func(tn *testNode) { tn.cfg.Seeds = []string{seedAddress} })}
 		for i := 1; i < 13; i++ {
 			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}

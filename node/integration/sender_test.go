@@ -207,8 +207,13 @@ func (tn *testNode) broadcasts() (list []node.Event) {
 	return list
 }
 
-// CheckSender refuses a queued broadcast once its sender is evicted. If that identity joins again through another member,
-// CheckSender returns ErrEvictedID until the evictor vouches for it.
+// checkSender authorizes a broadcast with a list that names its sender.
+func (tn *testNode) checkSender(e node.Event) error {
+	return tn.AuthorizeBroadcast(e, node.Allow(e.Peer.String()))
+}
+
+// AuthorizeBroadcast refuses a queued broadcast once its sender is evicted. If that identity joins again through another member,
+// AuthorizeBroadcast returns ErrEvictedID until the evictor vouches for it.
 func TestSenderIsCheckedAgain(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -221,10 +226,10 @@ func TestSenderIsCheckedAgain(t *testing.T) {
 		testutil.NoError(t, ops.Broadcast(ctx, "deploy", nil))
 		nw.waitFor(time.Minute, "the broadcast arrives", func() bool { return len(web.broadcasts()) == 1 })
 		queued := web.broadcasts()[0]
-		testutil.NoError(t, web.CheckSender(queued))
+		testutil.NoError(t, web.checkSender(queued))
 		evictor.evictAndWait(ops, root, web)
-		if err := web.CheckSender(queued); err == nil || errors.Is(err, node.ErrEvictedID) {
-			t.Errorf("CheckSender after the eviction: got %v, want an error other than ErrEvictedID", err)
+		if err := web.checkSender(queued); err == nil || errors.Is(err, node.ErrEvictedID) {
+			t.Errorf("AuthorizeBroadcast after the eviction: got %v, want an error other than ErrEvictedID", err)
 		}
 
 		// The evicted identity joins again, through the root.
@@ -239,13 +244,13 @@ func TestSenderIsCheckedAgain(t *testing.T) {
 		testutil.NoError(t, rejoined.Broadcast(ctx, "deploy", nil))
 		nw.waitFor(time.Minute, "the second broadcast arrives", func() bool { return len(web.broadcasts()) == 2 && len(root.broadcasts()) == 2 })
 		for _, a := range []*testNode{web, root} { // a descendant and an ancestor of the evictor
-			if err := a.CheckSender(a.broadcasts()[1]); !errors.Is(err, node.ErrEvictedID) {
-				t.Errorf("CheckSender on %s: got %v, want ErrEvictedID", a.name, err)
+			if err := a.checkSender(a.broadcasts()[1]); !errors.Is(err, node.ErrEvictedID) {
+				t.Errorf("AuthorizeBroadcast on %s: got %v, want ErrEvictedID", a.name, err)
 			}
 		}
 		expectContains(t, "its query", root.relayQuery(rejoined.signed("restart", time.Now()), web), node.ErrEvictedID.Error())
 		testutil.NoError(t, evictor.Vouch(ctx, rejoined.ID()))
-		nw.waitFor(time.Minute, "the ID is trusted again", func() bool { return web.CheckSender(web.broadcasts()[1]) == nil })
+		nw.waitFor(time.Minute, "the ID is trusted again", func() bool { return web.checkSender(web.broadcasts()[1]) == nil })
 		stopAll(nodes)
 	})
 }

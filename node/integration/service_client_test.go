@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -107,27 +106,6 @@ func TestCallsFollowTheOrder(t *testing.T) {
 // lent returns the number of connections that the node's pool has leased to service clients.
 func (tn *testNode) lent() int { return tn.parts.Self.Member().Pool.Lent() }
 
-// The callback of client.WithPicked learns the peer of each call, although the node observes the same calls itself.
-func TestWithPickedReportsThePeer(t *testing.T) {
-	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		servers, caller, _ := nw.startEchoProviders(1)
-		conn := caller.newClient("test.Echo")
-		var picked []pki.ID
-		ctx := client.WithPicked(context.Background(), func(peer pki.ID) { picked = append(picked, peer) })
-		if err := callEchoContext(ctx, conn); err != nil {
-			t.Error(err)
-		}
-		if _, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, echoStream); err != nil {
-			t.Error(err)
-		}
-		if want := []pki.ID{servers[0].ID(), servers[0].ID()}; !slices.Equal(picked, want) {
-			t.Errorf("picked peers: got %v, want %v", picked, want)
-		}
-		_ = conn.Close()
-		stopAll(append(servers, caller))
-	})
-}
-
 // When a provider is killed under load, only calls that were sent to it fail, and no call runs twice.
 func TestNoCallIsLost(t *testing.T) {
 	parallel(t)
@@ -145,7 +123,7 @@ func TestNoCallIsLostWithRetries(t *testing.T) {
 }
 
 // repeatable is a gRPC service config that retries unavailable calls to test.Echo.
-const repeatable = `{"loadBalancingConfig":[{"` + client.Policy + `":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
+const repeatable = `{"loadBalancingConfig":[{"g2g_query_order":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
 	"maxAttempts":4,"initialBackoff":"0.01s","maxBackoff":"0.1s","backoffMultiplier":2,"retryableStatusCodes":["UNAVAILABLE"]}}]}`
 
 // A crashRun records the outcome of many calls while providers are killed and restarted.
@@ -249,7 +227,7 @@ func (o *crashRun) wasInFlight(takes time.Duration) bool {
 func (tn *testNode) busiestPeer() (name string) {
 	most := 0
 	var id pki.ID
-	for _, c := range tn.Clients() {
+	for _, c := range tn.parts.Self.Member().Pool.Clients() {
 		if c.Running > most {
 			most, id = c.Running, c.ID
 		}

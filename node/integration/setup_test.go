@@ -13,8 +13,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/linked"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/monitor"
 )
 
 // Tags can be set and removed in Options.Setup, before the node runs, and peers see the result.
@@ -42,22 +42,22 @@ func TestTagsSetInSetupReachPeers(t *testing.T) {
 // No method blocks when Options.Setup calls it, and an ErrNoNetwork says that the node is not running yet. The event loop
 // starts after Setup returns, so a method that waited for the loop would hang Start.
 func TestNoMethodBlocksInSetup(t *testing.T) {
-	calls := map[string]func(context.Context, *node.Node) error{
-		"AllPeers":  func(ctx context.Context, n *node.Node) error { _, err := n.AllPeers(ctx, nil); return err },
-		"Broadcast": func(ctx context.Context, n *node.Node) error { return n.Broadcast(ctx, "hello", nil) },
-		"Evict":     func(ctx context.Context, n *node.Node) error { return n.Evict(ctx, node.ID{1}, "") },
-		"Vouch":     func(ctx context.Context, n *node.Node) error { return n.Vouch(ctx, node.ID{1}) },
-		"SetTags":   func(ctx context.Context, n *node.Node) error { return n.SetTags(ctx, map[string]string{"a": "b"}) },
+	calls := map[string]func(context.Context, *testNode) error{
+		"AllPeers":  func(ctx context.Context, n *testNode) error { _, err := n.AllPeers(ctx, nil); return err },
+		"Broadcast": func(ctx context.Context, n *testNode) error { return n.Broadcast(ctx, "hello", nil) },
+		"Evict":     func(ctx context.Context, n *testNode) error { return n.Evict(ctx, node.ID{1}, "") },
+		"Vouch":     func(ctx context.Context, n *testNode) error { return n.Vouch(ctx, node.ID{1}) },
+		"SetTags":   func(ctx context.Context, n *testNode) error { return n.SetTags(ctx, map[string]string{"a": "b"}) },
 	}
 	maps.Copy(calls, stoppableMethods)
-	delete(calls, "Run")
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(0)
 		a.cfg.Signature.Source = config.SourceApplication
 		testutil.NoError(t, a.startWith(context.Background(), node.Options{Found: "test", Setup: func(n *node.Node) error {
+			a.adopt(n)
 			for name, call := range calls {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-				err := call(ctx, n)
+				err := call(ctx, a)
 				if ctx.Err() != nil {
 					t.Errorf("%s blocked: %v", name, err)
 				}
@@ -74,7 +74,8 @@ func TestNoMethodBlocksInSetup(t *testing.T) {
 
 // Start fails instead of ignoring the program's items, or a restriction in g2g.toml.
 func TestStartIgnoresNoRestriction(t *testing.T) {
-	dir, cfg, opt := t.TempDir(), node.DefaultConfig(), node.Options{Unjoined: true, NoAdmin: true}
+	dir, cfg, opt := t.TempDir(), node.DefaultConfig(), node.Options{Found: "test", NoAdmin: true}
+	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	withItems := opt
 	withItems.Items = struct{ node.Items }{}
 	if _, err := node.Start(t.Context(), dir, cfg, withItems); !errors.Is(err, node.ErrInvalid) {
@@ -86,34 +87,34 @@ func TestStartIgnoresNoRestriction(t *testing.T) {
 		t.Errorf("an ignored data.rate: got %v, want ErrInvalid that names it", err)
 	}
 	loaded := testutil.Must(config.Load(dir, func(string) string { return "" }, nil))
+	loaded.Config.Gossip, loaded.Config.Register = cfg.Gossip, cfg.Register
 	testutil.NoError(t, testutil.Must(node.Start(t.Context(), dir, loaded.Config, opt)).Close())
 }
 
 // A node warns about Monitor.Listen exactly when it has no effect.
 func TestIgnoredSettingsAreLogged(t *testing.T) {
-	defer func(was bool) { linked.Monitor = was }(linked.Monitor)
-	for _, c := range []struct {
-		name, source, listen string
-		items                node.Items
-		monitorLinked        bool
-		want                 string // part of the warning; empty if there must be none
-	}{
-		{name: "items with the application source", source: config.SourceApplication, items: struct{ node.Items }{}},
-		{name: "monitor address", source: config.SourceData, listen: "127.0.0.1:0", want: "node/monitor"},
-		{name: "monitor address with package monitor", source: config.SourceData, listen: "127.0.0.1:0", monitorLinked: true},
-		{name: "defaults", source: config.SourceData},
-	} {
-		var log strings.Builder
-		cfg := node.DefaultConfig()
-		cfg.Signature.Source = c.source
-		cfg.Monitor.Listen = c.listen
-		linked.Monitor = c.monitorLinked
-		opt := node.Options{Unjoined: true, NoAdmin: true, Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))}
-		n, err := node.Start(t.Context(), t.TempDir(), cfg, opt)
-		testutil.NoError(t, err)
-		testutil.NoError(t, n.Close())
-		if got := log.String(); strings.Contains(got, "ignoring") != (c.want != "") || !strings.Contains(got, c.want) {
-			t.Errorf("%s: logged %q, want %q", c.name, got, c.want)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		for i, c := range []struct {
+			name, listen           string
+			monitored, wantWarning bool
+		}{
+			{name: "monitor address", listen: "127.0.0.1:0", wantWarning: true},
+			{name: "monitor address with a handler", listen: "127.0.0.1:0", monitored: true},
+			{name: "defaults"},
+		} {
+			var log strings.Builder
+			tn := nw.newNode(i)
+			tn.cfg.Monitor.Listen = c.listen
+			testutil.NoError(t, tn.startWith(nw.t.Context(), node.Options{Found: "test", Log: slog.New(slog.NewTextHandler(&log, nil))}))
+			if c.monitored {
+				monitor.Collector(tn.Node.Node)
+			}
+			nw.advance(time.Minute)
+			tn.stop()
+
+			if got := log.String(); strings.Contains(got, "ignoring Config.Monitor.Listen") != c.wantWarning {
+				t.Errorf("%s: logged %q, want a warning: %t", c.name, got, c.wantWarning)
+			}
 		}
-	}
+	})
 }

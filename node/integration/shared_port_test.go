@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport"
@@ -85,7 +85,7 @@ func TestRelayOnASharedPort(t *testing.T) {
 		pub, edge := n.public[0], n.edges[0]
 		// The edge advertises another port than it listens on, as behind port forwarding.
 		want := []string{edge.cfg.Gossip.Advertise[0], pub.Info().Gossip}
-		if got := edge.newToken(gossip.NominateRequest{}).Addresses; !slices.Equal(got, want) {
+		if got := edge.newToken(node.NominateRequest{}).Addresses; !slices.Equal(got, want) {
 			t.Errorf("the token has the addresses %v, want %v", got, want)
 		}
 		caller := n.joinServer(1, edge, n.configure)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -59,7 +60,7 @@ func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				root := nw.startFounder(withoutRefusals)
 				db := nw.joinServer(1, root, withoutRefusals)
-				token := root.newToken(gossip.NominateRequest{Mode: mode, Standing: true, Life: 24 * time.Hour, Roles: roleSet("ci")}).Reveal()
+				token := root.newToken(node.NominateRequest{Mode: mode, Standing: true, Life: 24 * time.Hour, Roles: roleSet("ci")}).Reveal()
 				nodes := []*testNode{root, db, nw.joinClient(2, root, withoutRefusals)}
 				nodes = append(nodes, nw.joinManyWithToken(3, 1, token, root, withoutRefusals)...) // a longer job
 				for pipeline := range 4 {
@@ -123,7 +124,7 @@ func TestPartitionOfNewPodsIsReported(t *testing.T) {
 		for i, tn := range nodes {
 			partition.around(tn, min(i/2, 1)) // the founder and one pod on side 0, and three pods on side 1
 		}
-		testutil.Must(node.Found(nodes[0].dir, nodes[0].cfg, "test"))
+		testutil.Must(host.Found(nodes[0].dir, nodes[0].cfg, "test"))
 		nodes[0].start()
 		token := nodes[0].newStandingToken(24 * time.Hour)
 		for _, pod := range nodes[1:] {

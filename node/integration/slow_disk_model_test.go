@@ -65,7 +65,7 @@ func (m *diskModel) run(s *diskSubject, name string, op func(context.Context, *n
 	m.running.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		if check, err := op(ctx, n); err == nil {
+		if check, err := op(ctx, n.Node); err == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.acknowledged[name] = check
@@ -124,7 +124,7 @@ func (m *diskModel) join(s *diskSubject, i int) {
 		m.joiners = append(m.joiners, joiner)
 	}
 	m.run(s, fmt.Sprint("token ", i), func(ctx context.Context, n *node.Node) (func(onDisk) bool, error) {
-		token, _, err := n.Nominate(ctx, gossip.NominateRequest{})
+		token, _, err := n.Nominate(ctx, node.NominateRequest{})
 		var uses uint32
 		if err == nil && joiner != nil && joiner.JoinUntil(ctx, token, "") == nil {
 			uses = 1

@@ -199,14 +199,14 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 func TestUnsavedStatementsReachNobody(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, a, b := nw.threeNodes()
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		joiner := nw.startUnjoined(3)
 		nw.waitFor(10*time.Second, "the token spreads", func() bool { return a.hasNomination(token) })
 		nominationsBefore := len(a.gossipSnapshot().Nominations)
 		f.slowDisk(hung)
 		ctx := context.Background()
 		results := []<-chan error{
-			background(func() error { _, _, err := f.Nominate(ctx, gossip.NominateRequest{}); return err }),
+			background(func() error { _, _, err := f.Nominate(ctx, node.NominateRequest{}); return err }),
 			background(func() error { return f.forceEvict(pki.ID{1}) }),
 			background(func() error { return f.Broadcast(ctx, "own", nil) }),
 			background(func() error { return joiner.JoinUntil(ctx, token, a.Info().Register) }),
@@ -255,7 +255,7 @@ func TestHungDisk(t *testing.T) {
 		// The queued operations time out, and the one beyond the limit is refused.
 		for i := range driver.MaxUnsaved + 1 {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
-			_, _, err := a.Nominate(ctx, gossip.NominateRequest{})
+			_, _, err := a.Nominate(ctx, node.NominateRequest{})
 			cancel()
 			if want := map[bool]error{true: context.DeadlineExceeded, false: node.ErrBusy}[i < driver.MaxUnsaved]; !errors.Is(err, want) {
 				t.Fatalf("operation %d: got %v, want %v", i, err, want)
@@ -351,7 +351,7 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 		}
 		for _, ip := range []string{"10.5.0.1", "10.5.0.2", "10.5.0.3", "10.5.0.4"} {
 			seed := gossip.Seed{Address: ip + ":1"}
-			testutil.NoError(t, f.AddService(context.Background(), seed.Address))
+			testutil.NoError(t, f.parts.Admin().AddService(context.Background(), seed.Address))
 			nw.waitFor(10*time.Second, "the seed address spreads", func() bool {
 				return slices.Contains(b.peer(f.ID()).Services, seed.Address)
 			})

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -85,7 +86,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
 
 		// Evict the token.
-		if _, err := f.parts.Admin.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
+		if _, err := f.parts.Admin().Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
@@ -115,7 +116,7 @@ func TestRevocationDoesNotExtendMemberships(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, append(pods, f), 2)
 		testutil.NoError(t, pods[0].Broadcast(context.Background(), "deploy", nil))
 		nw.advance(82*time.Second + pki.Tolerance) // just past the expiry
-		if f.CheckSender(f.broadcasts()[0]) == nil {
+		if f.checkSender(f.broadcasts()[0]) == nil {
 			t.Error("a queued broadcast of an expired member would still run")
 		}
 		for _, pod := range pods {
@@ -135,7 +136,7 @@ func TestTokenIsReplaced(t *testing.T) {
 		var mounted atomic.Pointer[string] // the token that Options.Renew returns
 		log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 		defer log.Close()
-		options := func(o *openOptions) {
+		options := func(o *instance.Options) {
 			o.Renew = func() (string, error) { return *mounted.Load(), nil }
 			o.Log = slog.New(slog.NewTextHandler(log, nil))
 		}
@@ -154,8 +155,8 @@ func TestTokenIsReplaced(t *testing.T) {
 		for why, text := range map[string]string{
 			"members would reject this node": revoked,
 			"the token expired":              expired,
-			"grants client mode":             f.newToken(gossip.NominateRequest{Mode: pki.Client, Standing: true}).Reveal(),
-			"only to a standing token":       f.newToken(gossip.NominateRequest{}).Reveal(),
+			"grants client mode":             f.newToken(node.NominateRequest{Mode: pki.Client, Standing: true}).Reveal(),
+			"only to a standing token":       f.newToken(node.NominateRequest{}).Reveal(),
 			"parse token":                    "nonsense",
 		} {
 			mounted.Store(&text)
@@ -168,7 +169,7 @@ func TestTokenIsReplaced(t *testing.T) {
 
 		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(f.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: evict}))
+		testutil.Must(f.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {
@@ -208,7 +209,7 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 		mounted.Store(&oldToken)
 		expiring := nw.joinManyWithToken(1, 1, oldToken, f)[0]
 		renewed := nw.joinManyWithToken(2, 1, oldToken, f, func(tn *testNode) {
-			tn.editOptions = func(o *openOptions) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
+			tn.editOptions = func(o *instance.Options) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
 		})[0]
 		nodes := []*testNode{f, expiring, renewed}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
@@ -273,7 +274,7 @@ func TestStandingTokenForClients(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
-		text := f.newToken(gossip.NominateRequest{Mode: pki.Client, Life: time.Hour, Standing: true}).Reveal()
+		text := f.newToken(node.NominateRequest{Mode: pki.Client, Life: time.Hour, Standing: true}).Reveal()
 		clients := nw.joinManyWithToken(2, 2, text, n1)
 		nw.settle()
 		for _, a := range clients {
@@ -297,7 +298,7 @@ func (tn *testNode) membershipPeriod() (from, until int64) {
 func TestStandingTokenRejectsRestrictions(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		for _, req := range []gossip.NominateRequest{{Standing: true, Uses: 3}, {Standing: true, For: f.ID()}} {
+		for _, req := range []node.NominateRequest{{Standing: true, Uses: 3}, {Standing: true, For: f.ID()}} {
 			if _, _, err := f.Nominate(context.Background(), req); !errors.Is(err, node.ErrInvalid) {
 				t.Errorf("Nominate(%+v) = %v, want ErrInvalid", req, err)
 			}

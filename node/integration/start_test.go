@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Start founds a network, joins one or resumes its membership, depending on the data directory. It refuses options that
@@ -40,7 +42,7 @@ func TestStart(t *testing.T) {
 			}
 		}
 		var fromSetup *node.Node
-		if err := a.startWith(ctx, node.Options{Found: "forest", Setup: func(n *node.Node) error { fromSetup = n; return nil }}); err != nil || fromSetup != a.Node {
+		if err := a.startWith(ctx, node.Options{Found: "forest", Setup: func(n *node.Node) error { fromSetup = n; return nil }}); err != nil || fromSetup != a.Node.Node {
 			t.Fatalf("Start: got %v, want success with the node that Setup received", err)
 		}
 		token := a.newToken(node.NominateRequest{}).Reveal()
@@ -154,11 +156,12 @@ func TestCloseInterruptsAWaitingStart(t *testing.T) {
 		a, b := nw.startFounder(), nw.newNode(1)
 		token := a.newToken(node.NominateRequest{}).Reveal()
 		a.stop()
-		opened := make(chan *node.Node, 1)
+		opened := make(chan *host.Node, 1)
 		started := make(chan error, 1)
 		go func() {
-			started <- b.startWith(context.Background(), node.Options{Token: token, Setup: func(n *node.Node) error {
-				if _, err := n.Join(context.Background(), node.Token{}, "10.0.0.1:1"); !errors.Is(err, node.ErrInvalid) {
+			started <- b.startWith(context.Background(), node.Options{Token: token, Setup: func(public *node.Node) error {
+				n := &host.Node{Node: public}
+				if _, err := n.Join(context.Background(), pki.Token{}, "10.0.0.1:1"); !errors.Is(err, node.ErrInvalid) {
 					t.Errorf("Join before the node runs: got %v, want ErrInvalid", err)
 				}
 				opened <- n
@@ -170,10 +173,10 @@ func TestCloseInterruptsAWaitingStart(t *testing.T) {
 		synctest.Wait() // until its first attempt to join has begun
 		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		if _, err := b.parts.Admin.Found(canceled, "late", nil); !errors.Is(err, context.Canceled) || n.Info().Member {
+		if _, err := partsOf(n.Node).Admin().Found(canceled, "late", nil); !errors.Is(err, context.Canceled) || n.Info().Member {
 			t.Errorf("Found with a canceled context: got %v, want context.Canceled and no membership", err)
 		}
-		if _, err := n.Join(canceled, node.Token{}, ""); !errors.Is(err, context.Canceled) {
+		if _, err := n.Join(canceled, pki.Token{}, ""); !errors.Is(err, context.Canceled) {
 			t.Errorf("Join with a canceled context: got %v, want context.Canceled", err)
 		}
 		if err := n.Close(); err != nil {

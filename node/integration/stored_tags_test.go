@@ -18,7 +18,7 @@ import (
 
 // storeTags does what g2g tags set and g2g tags remove do.
 func (tn *testNode) storeTags(set map[string]string, remove ...string) error {
-	_, err := tn.parts.Admin.ChangeTags(tn.nw.t.Context(), set, remove)
+	_, err := tn.parts.Admin().ChangeTags(tn.nw.t.Context(), set, remove)
 	return err
 }
 

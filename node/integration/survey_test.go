@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
@@ -55,7 +56,7 @@ func (tn *testNode) expectAbsent(want int) {
 func TestPeersHaveARelease(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
-		nw.joinServer(1, founder, func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Version = "v3.1.4" } })
+		nw.joinServer(1, founder, func(tn *testNode) { tn.editOptions = func(o *instance.Options) { o.Version = "v3.1.4" } })
 		nw.settle()
 
 		ctx := context.Background()
@@ -171,7 +172,7 @@ func TestSurveyHasServersThatNeverStarted(t *testing.T) {
 		nodes := nw.startServers(2)
 		var joined []*testNode
 		for i := 2; i < 4; i++ {
-			tn := nw.joinServer(i, nodes[0], func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.JoinOnly = true } })
+			tn := nw.joinServer(i, nodes[0], func(tn *testNode) { tn.editOptions = func(o *instance.Options) { o.JoinOnly = true } })
 			joined = append(joined, tn)
 		}
 		forgotten := joined[1].ID()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -29,7 +29,7 @@ func TestTokenUsedTwice(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		token := f.newToken(node.NominateRequest{})
 		rightful, thief := nw.startUnjoined(2), nw.startUnjoined(3)
 		if _, err := rightful.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{Life: time.Minute})
+		token := f.newToken(node.NominateRequest{Life: time.Minute})
 		joiner := nw.unauthenticatedAttacker("10.0.9.1", f)
 		claimAt := func(at *testNode) {
 			t.Helper()
@@ -86,7 +86,7 @@ func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 		f := nw.startFounder()
 		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
 		for round := range 4 {
-			token := f.newToken(gossip.NominateRequest{})
+			token := f.newToken(node.NominateRequest{})
 			nw.settle()
 			winner, loser := nw.startUnjoined(10+2*round), nw.startUnjoined(11+2*round)
 			errs := make(chan error)
@@ -124,11 +124,11 @@ func TestTokenRefusals(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		thief := nw.startUnjoined(2)
 		rightful := nw.unauthenticatedAttacker("10.0.9.1", f).ID()
-		expired := f.newToken(gossip.NominateRequest{Life: time.Minute})
-		revoked := f.newToken(gossip.NominateRequest{})
-		client := f.newToken(gossip.NominateRequest{Mode: pki.Client})
-		server := f.newToken(gossip.NominateRequest{})
-		forOtherNode := f.newToken(gossip.NominateRequest{For: rightful})
+		expired := f.newToken(node.NominateRequest{Life: time.Minute})
+		revoked := f.newToken(node.NominateRequest{})
+		client := f.newToken(node.NominateRequest{Mode: pki.Client})
+		server := f.newToken(node.NominateRequest{})
+		forOtherNode := f.newToken(node.NominateRequest{For: rightful})
 		client.Mode, server.Mode = pki.Server, pki.Client // a holder can alter its copy of a token
 		nw.advance(2 * time.Minute)
 		if _, err := f.Revoke(context.Background(), revoked.ID().String()); err != nil {
@@ -158,12 +158,12 @@ func TestTokenOfAnotherNetwork(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		other := nw.newNode(100)
-		if _, err := node.Found(other.dir, other.cfg, "other"); err != nil {
+		if _, err := host.Found(other.dir, other.cfg, "other"); err != nil {
 			t.Fatal(err)
 		}
 		other.start()
 		thief := nw.startUnjoined(2)
-		token := other.newToken(gossip.NominateRequest{})
+		token := other.newToken(node.NominateRequest{})
 		thief.expectJoinRefused(token, f.Info().Register, fmt.Sprintf("at %s: register: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
 
 		// Alter the token to name this network, and then also to name the acceptor as its nominator.
@@ -181,7 +181,7 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		real := f.newToken(gossip.NominateRequest{})
+		real := f.newToken(node.NominateRequest{})
 		nw.settle()
 		check := expectUnchanged(f, n1)
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
@@ -230,7 +230,7 @@ func TestStolenTokenMakesOneNewMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		token, err := pki.ParseToken(f.newToken(gossip.NominateRequest{NoNominate: true}).Reveal())
+		token, err := pki.ParseToken(f.newToken(node.NominateRequest{NoNominate: true}).Reveal())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,7 +243,7 @@ func TestStolenTokenMakesOneNewMember(t *testing.T) {
 		if p := f.peer(thief.ID()); p == nil || p.Chain.Depth() != 2 || p.Chain.Links()[1].Token != token.ID() || p.Chain.MayNominate() {
 			t.Errorf("the founder lists the thief as %+v, want a chain with the token and no right to nominate", p)
 		}
-		if _, _, err := thief.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}); !errors.Is(err, node.ErrRefused) {
+		if _, _, err := thief.Nominate(context.Background(), node.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}); !errors.Is(err, node.ErrRefused) {
 			t.Errorf("Nominate on the thief: got %v, want ErrRefused", err)
 		}
 		rightful.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+thief.ID().String(), f, n1, thief)

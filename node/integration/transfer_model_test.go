@@ -17,7 +17,8 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/testaccess"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -80,8 +81,8 @@ func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
 func program(mean float64, items node.Items, log *slog.Logger) func(*testNode) {
 	return func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *openOptions) { o.Items, o.Log = items, log }
-		tn.onStart = func(n *node.Node, _ *testaccess.Parts) {
+		tn.editOptions = func(o *instance.Options) { o.Items, o.Log = items, log }
+		tn.onStart = func(n *node.Node, _ *instance.Instance) {
 			for {
 				summary := node.Summary{Mean: []float64{mean}, Histogram: []float64{1}, Count: 1}
 				if s, ok := items.(*itemSet); ok && s.hashed {
@@ -241,7 +242,7 @@ func TestPurgeData(t *testing.T) {
 		nw.waitForSamples(time.Minute, []*testNode{f, retired, away}, 40)
 		expectPurgeError := func(what string, purger *testNode, origin node.ID, want error) {
 			t.Helper()
-			if _, err := purger.PurgeData(ctx, origin); !errors.Is(err, want) {
+			if _, err := purger.purge(ctx, origin); !errors.Is(err, want) {
 				t.Errorf("purging %s: got %v, want %v", what, err, want)
 			}
 		}
@@ -261,19 +262,19 @@ func TestPurgeData(t *testing.T) {
 		}
 
 		away.stop()
-		if removed, err := f.PurgeData(ctx, retiredID); removed != 30 || err != nil {
+		if removed, err := f.purge(ctx, retiredID); removed != 30 || err != nil {
 			t.Errorf("PurgeData = %d, %v; want 30 samples removed", removed, err)
 		}
 		away.start()
 		nw.waitForSamples(time.Minute, []*testNode{f, away}, 10)
-		if origins, err := away.DataOrigins(ctx); err != nil || !slices.Equal(origins, []node.DataOrigin{{ID: f.ID(), Count: 10}}) {
+		if origins, err := away.parts.Admin().DataOrigins(ctx); err != nil || !slices.Equal(origins, []report.DataOrigin{{ID: f.ID(), Count: 10}}) {
 			t.Errorf("DataOrigins = %v, %v; want only the founder, with 10 samples", origins, err)
 		}
 		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {
 			t.Error(err)
 		}
 		nw.waitFor(time.Minute, "the evicted node refuses to purge", func() bool {
-			_, err := away.PurgeData(ctx, retiredID)
+			_, err := away.purge(ctx, retiredID)
 			return errors.Is(err, node.ErrRefused)
 		})
 		stopAll([]*testNode{f, away, nonReplicating})
@@ -325,7 +326,7 @@ func TestPurgeOfAnExpiredPodBeyondTheView(t *testing.T) {
 		}
 		nw.waitForSamples(5*time.Minute, members, 30)
 
-		testutil.Must(root.PurgeData(context.Background(), podID))
+		testutil.Must(root.purge(context.Background(), podID))
 		nw.waitForSamples(10*time.Minute, members, 0)
 		stopAll(members)
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transfers"
@@ -201,7 +202,7 @@ func (nw *testNetwork) joinWithItems(i int, f *testNode, items *fakeItems) *test
 	nw.t.Helper()
 	a := nw.joinServer(i, f, func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *openOptions) { o.Items = items }
+		tn.editOptions = func(o *instance.Options) { o.Items = items }
 	})
 	mean, histogram := make([]float64, 50), make([]float64, 64)
 	mean[0], histogram[63] = 1000*float64(i), 1
@@ -391,7 +392,7 @@ func TestHostileDataRequester(t *testing.T) {
 func (nw *testNetwork) startFounderWithItems(items *fakeItems) *testNode {
 	return nw.startFounder(func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *openOptions) { o.Items = items }
+		tn.editOptions = func(o *instance.Options) { o.Items = items }
 	})
 }
 
@@ -495,7 +496,7 @@ func TestOversizedHaveIsLogged(t *testing.T) {
 			log = tn.logged()
 			logs := tn.editOptions
 			tn.cfg.Signature.Source = config.SourceApplication
-			tn.editOptions = func(o *openOptions) { logs(o); o.Items = &fakeItems{have: make([]byte, transport.MaxHave+1)} }
+			tn.editOptions = func(o *instance.Options) { logs(o); o.Items = &fakeItems{have: make([]byte, transport.MaxHave+1)} }
 		})
 		n := nw.joinWithItems(1, f, peers)
 		for range 10 {

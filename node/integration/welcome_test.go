@@ -17,7 +17,7 @@ import (
 func withInventory(tn *testNode) {
 	withRoute("payroll", config.ProtocolTCP, "127.0.0.1:5432")(tn)
 	tn.cfg.Tags = []string{"customer=acme"}
-	tn.cfg.Services = []string{"10.0.8.8:7401"}
+	tn.cfg.Seeds = []string{"10.0.8.8:7401"}
 }
 
 // welcomeRecord returns the member record that a client without a token gets from the node.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -82,7 +83,7 @@ func (a *agingNetwork) skipHalfYear() {
 // admit joins a new machine with the given name and the role "app".
 func (a *agingNetwork) admit(sponsor *testNode, name string) *testNode {
 	a.hosts++
-	token := sponsor.newToken(gossip.NominateRequest{Roles: roleSet("app")})
+	token := sponsor.newToken(node.NominateRequest{Roles: roleSet("app")})
 	return a.joinManyWithToken(a.hosts, 1, token.Reveal(), sponsor, func(tn *testNode) { tn.cfg.Name = name })[0]
 }
 
@@ -106,7 +107,7 @@ func (a *agingNetwork) replace(i int) {
 
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
-	rule := a.machines[0].parts.Admin.Rule
+	rule := a.machines[0].parts.Admin().Rule
 	plan, err := rule(a.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
@@ -124,7 +125,7 @@ func (a *agingNetwork) replace(i int) {
 // runPods renews the standing token, checks every member's role, and kills the new pods.
 func (a *agingNetwork) runPods() {
 	root := a.machines[0]
-	root.newToken(gossip.NominateRequest{Roles: roleSet("unused")})
+	root.newToken(node.NominateRequest{Roles: roleSet("unused")})
 	token := root.roleToken("pod", 2*halfYear).Reveal()
 	a.settle()
 	testutil.NoError(a.t, a.pod.parts.Enroller.UseToken(a.t.Context(), token, ""))

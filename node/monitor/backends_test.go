@@ -91,7 +91,7 @@ func TestBackendsPathIncludesReadiness(t *testing.T) {
 	} {
 		s := &source{}
 		s.picture.Store(picture)
-		if code, body := get(t, monitor.Handler(s), backendsPath); body != want+"\n" || (code == http.StatusOK) != (want == "ok") {
+		if code, body := get(t, monitor.HandlerOf(s), backendsPath); body != want+"\n" || (code == http.StatusOK) != (want == "ok") {
 			t.Errorf("got %d %q, want %q", code, body, want)
 		}
 	}

@@ -24,7 +24,7 @@ func (jsonCodec) Unmarshal(b []byte, v any) error { return protojson.Unmarshal(b
 func TestHealthCheckWithARegisteredCodec(t *testing.T) {
 	s := &source{}
 	s.show(memberPicture())
-	client := healthClient(t, monitor.Handler(s))
+	client := healthClient(t, monitor.HandlerOf(s))
 	got, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}, grpc.CallContentSubtype("json"))
 	if got.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING {
 		t.Errorf("got %v, %v; want SERVING", got, err)

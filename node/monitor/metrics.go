@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -79,7 +80,9 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 // Collector returns a Prometheus collector for the g2g_* metrics, to register with your own
 // registry. If the node does not respond, the collector reports the counters and omits the gauges.
-func Collector(s Source) prometheus.Collector { return collector{&reportCache{source: s}} }
+func Collector(n *node.Node) prometheus.Collector { return collectorOf(sourceOf(n)) }
+
+func collectorOf(s source) collector { return collector{&reportCache{source: s}} }
 
 type collector struct{ *reportCache }
 

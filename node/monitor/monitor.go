@@ -26,14 +26,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/base/linked"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/proto/health"
 )
-
-// A program usually calls Handler after its node has started, which is too late to suppress the
-// node's warning that nothing serves Config.Monitor.Listen.
-func init() { linked.Monitor = true }
 
 const (
 	// pollTimeout is the longest that a healthy node takes to respond.
@@ -42,11 +39,43 @@ const (
 	cacheLife = 200 * time.Millisecond
 )
 
-// A Source supplies the state and counters of the monitored node. *node.Node implements Source.
-type Source interface {
-	Picture(context.Context) (admin.Picture, error)
+// A source supplies the state and counters of the monitored node.
+type source interface {
+	// Picture returns the node's state. With confirmBackends, it first tests the backends whose health is unknown.
+	Picture(ctx context.Context, confirmBackends bool) (admin.Picture, error)
 	Counters() []admin.Counter
 }
+
+// sourceOf returns the source for n, which may be nil.
+func sourceOf(n *node.Node) source {
+	if n == nil {
+		return unstarted{}
+	}
+	in := (*instance.Handle)(n).Instance()
+	in.MarkMonitored()
+	return running{in}
+}
+
+// running is the source for a node that exists.
+type running struct{ *instance.Instance }
+
+func (n running) Picture(ctx context.Context, confirmBackends bool) (admin.Picture, error) {
+	p, err := n.Instance.Picture(ctx)
+	isMember := err == nil && p.Gossip != nil
+	if isMember && confirmBackends {
+		p.Routes = n.Services.ConfirmBackends(ctx)
+	}
+	return p, err
+}
+
+// unstarted is the source for a node that does not exist yet.
+type unstarted struct{}
+
+func (unstarted) Picture(context.Context, bool) (admin.Picture, error) {
+	return admin.Picture{Version: node.Version}, nil
+}
+
+func (unstarted) Counters() []admin.Counter { return nil }
 
 // Handler returns an HTTP handler that serves the following paths:
 //
@@ -57,8 +86,11 @@ type Source interface {
 //	/grpc.health.v1.Health the gRPC health service (requires HTTP/2); service "" mirrors /readyz
 //
 // A node is not ready if it is not a member, is shutting down, has stalled or cannot be reached by
-// its peers. Dead peers and partitions do not affect readiness.
-func Handler(s Source) http.Handler {
+// its peers. Dead peers and partitions do not affect readiness. A nil node stands for one that has not started yet,
+// and is healthy but not ready.
+func Handler(n *node.Node) http.Handler { return handler(sourceOf(n)) }
+
+func handler(s source) http.Handler {
 	cache := &reportCache{source: s}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collector{cache}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -115,7 +147,7 @@ func reportOf(p admin.Picture) report {
 
 // A reportCache caches the node's report, so that frequent requests do not load the node.
 type reportCache struct {
-	source   Source
+	source   source
 	backends bool // readiness requires the backends of all routes
 
 	mu     sync.Mutex
@@ -139,11 +171,8 @@ func (cache *reportCache) get() (report, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
-	if cache.backends {
-		ctx = context.WithValue(ctx, linked.ConfirmBackends{}, true)
-	}
 	cache.report, cache.err = report{}, errSilent // the real error may name the node
-	if p, err := cache.source.Picture(ctx); err == nil {
+	if p, err := cache.source.Picture(ctx, cache.backends); err == nil {
 		cache.report, cache.err = reportOf(p), nil
 	}
 	cache.until = time.Now().Add(cacheLife)

@@ -21,7 +21,6 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/monitor"
@@ -29,8 +28,6 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
-
-var _ monitor.Source = (*node.Node)(nil)
 
 // A source returns the snapshot that a test has stored. Without one, it acts like a node that does not respond.
 type source struct {
@@ -41,7 +38,7 @@ type source struct {
 // show stores the snapshot that Picture returns from now on.
 func (s *source) show(p admin.Picture) { s.picture.Store(&p) }
 
-func (s *source) Picture(context.Context) (admin.Picture, error) {
+func (s *source) Picture(context.Context, bool) (admin.Picture, error) {
 	s.polls.Add(1)
 	if p := s.picture.Load(); p != nil {
 		return *p, nil
@@ -181,7 +178,7 @@ g2g_standing_token_expiry_timestamp_seconds 1.85e+09
 func TestCollector(t *testing.T) {
 	s := &source{}
 	s.show(memberPicture())
-	c := monitor.Collector(s)
+	c := monitor.CollectorOf(s)
 	if err := testutil.CollectAndCompare(c, strings.NewReader(wantMetrics)); err != nil {
 		t.Error(err)
 	}
@@ -192,7 +189,7 @@ func TestCollector(t *testing.T) {
 	// A node that hangs does not make the whole collection fail. The counters of events, calls, bytes read and bytes written remain.
 	hanging := &source{} // has no snapshot, so every poll fails
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(monitor.Collector(hanging))
+	registry.MustRegister(monitor.CollectorOf(hanging))
 	if families, err := registry.Gather(); err != nil || len(families) != 4 {
 		t.Errorf("with a node that hangs: got %d metric families, %v; want the 4 counters", len(families), err)
 	}
@@ -232,7 +229,7 @@ func TestHealth(t *testing.T) {
 	} {
 		s := &source{}
 		s.picture.Store(c.picture)
-		h := monitor.Handler(s)
+		h := monitor.HandlerOf(s)
 		if code, _ := get(t, h, "/healthz"); code != c.alive {
 			t.Errorf("%s: /healthz returned %d, want %d", c.what, code, c.alive)
 		}
@@ -260,7 +257,7 @@ func TestRequestsShareASnapshot(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &source{}
 			s.picture.Store(picture)
-			h := monitor.Handler(s)
+			h := monitor.HandlerOf(s)
 			for second := range int32(3) {
 				for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
 					get(t, h, path)
@@ -299,7 +296,7 @@ func TestWatch(t *testing.T) {
 	testenv.Medium(t)
 	s := &source{}
 	s.show(admin.Picture{}) // not a member yet
-	client := healthClient(t, monitor.Handler(s))
+	client := healthClient(t, monitor.HandlerOf(s))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	watch, err := client.Watch(ctx, &grpc_health_v1.HealthCheckRequest{})

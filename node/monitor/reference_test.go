@@ -66,7 +66,7 @@ func TestServiceMetrics(t *testing.T) {
 	var s source
 	s.show(withServices(memberPicture()))
 	response := httptest.NewRecorder()
-	monitor.Handler(&s).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	monitor.HandlerOf(&s).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for _, line := range []string{
 		`g2g_forward_denied_total{service="a.C"} 3`,
 		`g2g_forward_failing{cause="denied",listen="127.0.0.1:9100",service="a.C"} 1`,
@@ -94,7 +94,7 @@ func TestMetricsReference(t *testing.T) {
 	const page = "../../docs/reference/metrics.md"
 	var s source
 	s.show(withServices(memberPicture()))
-	collector := monitor.Collector(&s)
+	collector := monitor.CollectorOf(&s)
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(collector)
 	families, err := registry.Gather()

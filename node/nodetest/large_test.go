@@ -127,7 +127,7 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	return n
 }
 
-func (f *fleet) standingToken() node.Token {
+func (f *fleet) standingToken() pki.Token {
 	token, _, err := f.nodes[0].Nominate(f.Context(), node.NominateRequest{Standing: true, Life: 24 * time.Hour})
 	if err != nil {
 		f.Fatal(err)
@@ -412,7 +412,7 @@ func (f *fleet) forget(from, gone *node.Node) {
 
 // tokenRevocation revokes a token, and checks that the members that joined with it remain members, including one that
 // was offline at the time. On the way, it checks evictions of a stopped member and of one outside the view.
-func (f *fleet) tokenRevocation(token node.Token) {
+func (f *fleet) tokenRevocation(token pki.Token) {
 	founder := f.nodes[0]
 	inviter := f.add("inviter", node.Options{Token: f.singleToken(founder)})
 	register := f.nodes[len(f.nodes)-2].Info().Register

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
 // startTimeout limits the start of one network, and allows for a machine busy with other tests.
@@ -92,7 +93,7 @@ func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration)
 			return
 		case <-time.After(wait):
 		}
-		own, err := n.ShowSignature(ctx, node.ID{})
+		own, err := (*instance.Handle)(n).Instance().Heartbeat.Show(ctx, node.ID{})
 		if err != nil {
 			continue
 		}

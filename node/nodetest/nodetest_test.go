@@ -8,6 +8,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -57,7 +59,7 @@ func TestApplicationNodeWithItsOwnPublisher(t *testing.T) {
 		}
 		opt.Setup = func(n *node.Node) error {
 			go func() {
-				<-n.Entered()
+				<-(&host.Node{Node: n}).Entered()
 				_, err := n.PublishSummary(t.Context(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 7})
 				published <- err
 			}()
@@ -67,7 +69,7 @@ func TestApplicationNodeWithItsOwnPublisher(t *testing.T) {
 	if err := <-published; err != nil {
 		t.Fatal(err)
 	}
-	if s, err := nodes[0].ShowSignature(t.Context(), node.ID{}); err != nil || s.Count != 7 {
+	if s, err := (*instance.Handle)(nodes[0]).Instance().Heartbeat.Show(t.Context(), node.ID{}); err != nil || s.Count != 7 {
 		t.Errorf("got count %d, error %v; want 7", s.Count, err)
 	}
 }

@@ -57,7 +57,7 @@ func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 	// These placeholders take as many bytes on the wire as any time of this century.
 	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32
 	c := view.Contact{
-		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Services, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
+		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Seeds, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
 		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, LeafEnds: seconds,
 		Features: view.Features, Interval: view.DeclaredInterval(cfg.Gossip.Interval), Left: true,
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -21,14 +21,14 @@ func stoppedDemo(t *testing.T, nodes, regions int) *demo {
 	t.Helper()
 	d := &demo{net: newDemoNet(regions, 1), dir: "d"}
 	for i := range nodes {
-		n, err := node.Start(t.Context(), t.TempDir(), config.Default(), node.Options{Unjoined: true, NoAdmin: true})
+		n, err := local.StartWith(t.Context(), t.TempDir(), config.Default(), host.Options{})
 		if err == nil {
-			err = n.Close()
+			err = n.Stop()
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.nodes = append(d.nodes, &demoNode{name: fmt.Sprintf("node-%d", i+1), index: i, Running: &local.Running{Node: n}})
+		d.nodes = append(d.nodes, &demoNode{name: fmt.Sprintf("node-%d", i+1), index: i, Running: n})
 	}
 	return d
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
@@ -84,8 +84,8 @@ func (n *demoNet) latency(from, to int) time.Duration {
 }
 
 // options returns the options that attach a node to the simulated network.
-func (d *demo) options(member *demoNode) node.Options {
-	return node.Options{
+func (d *demo) options(member *demoNode) host.Options {
+	return host.Options{
 		Log: local.QuietLog(), Stalled: member.stalled.Load,
 		Listen: func(network, address string) (net.Listener, error) {
 			l, err := net.Listen(network, address)

@@ -187,7 +187,7 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 	}
 
 	services, err := node.Services(ctx)
-	for _, address := range want.Services {
+	for _, address := range want.Seeds {
 		seed, ok := api.ServiceAt(services, address)
 		check("seeds", err == nil && (!ok || seed.Origin == api.OriginPeers),
 			"includes %s, but the node has not loaded that seed address", address)

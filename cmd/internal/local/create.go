@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -44,7 +45,7 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 	if o.WithTokens {
 		tokenModes = []node.Mode{node.ServerMode, node.ClientMode}
 	}
-	f, err := node.Found(dir, c, o.Network, tokenModes...)
+	f, err := host.Found(dir, c, o.Network, tokenModes...)
 	if err != nil {
 		return api.FoundedView{}, BusyHint(err)
 	}
@@ -57,7 +58,7 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 // foundDry returns what Found would create, without creating anything. It fails if dir is in use, or if it already has
 // a network and o.Force is not set.
 func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
-	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(node.FirstTokenLife / time.Second)}
+	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(host.FirstTokenLife / time.Second)}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
 		v.Files = append(v.Files, filepath.Join(dir, name))
 	}
@@ -91,7 +92,7 @@ func dropConfig(dir string) error {
 
 // GiveUpNetwork archives the membership of a stopped node. It succeeds if there is none.
 func GiveUpNetwork(dir string) error {
-	_, err := node.LeaveNetwork(dir)
+	_, err := host.LeaveNetwork(dir)
 	if err == nil || errors.Is(err, node.ErrNoNetwork) || errors.Is(err, store.ErrNoNetwork) || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,19 +21,18 @@ import (
 func init() { node.Version = cli.BuildVersion().Version }
 
 // Running is a node in this process.
-type Running struct{ Node *node.Node }
+type Running struct{ Node *host.Node }
 
 // StartForJoin is like StartWith for a node that stops again once it has joined. Peers do not list it.
 func StartForJoin(ctx context.Context, dir string, c config.Config) (*Running, error) {
-	return StartWith(ctx, dir, c, node.Options{JoinOnly: true})
+	return StartWith(ctx, dir, c, host.Options{JoinOnly: true})
 }
 
 // StartWith opens the data directory and runs its node until Stop is called or the node fails. It
 // returns once the ports are open; ctx limits only that wait.
-func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
-	o.Unjoined = true // commands start the node before it has a network, to create or join one
+func StartWith(ctx context.Context, dir string, c config.Config, o host.Options) (*Running, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	n, err := node.Start(ctx, dir, c, o)
+	n, err := host.Start(ctx, dir, c, o)
 	if err != nil {
 		return nil, PortHint(BusyHint(err), dir, c)
 	}

@@ -44,8 +44,8 @@ func StartingMembership(ctx context.Context, dir string) Membership {
 // the first node of a network, and the warning then says whether every other member could start too.
 func (m Membership) CheckConfig(c config.Config) (warning string, err error) {
 	for _, seed := range m.seeds {
-		if len(c.Services) < config.MaxServices && !slices.Contains(c.Services, seed) {
-			c.Services = append(slices.Clip(c.Services), seed)
+		if len(c.Seeds) < config.MaxSeeds && !slices.Contains(c.Seeds, seed) {
+			c.Seeds = append(slices.Clip(c.Seeds), seed)
 		}
 	}
 	mode := pki.Server

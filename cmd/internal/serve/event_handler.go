@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -29,8 +29,8 @@ const (
 
 // handlerNode is the part of a node that handlers use.
 type handlerNode interface {
-	EventsAfter(ctx context.Context, sequence uint64) iter.Seq[node.Event]
-	RestoreEvent(ctx context.Context, e node.Event, senderChain []byte) (node.Event, error)
+	HandlerEvents() iter.Seq[host.Event]
+	RestoreEvent(ctx context.Context, e host.Event, senderChain []byte) (host.Event, error)
 	Peers(ctx context.Context) ([]node.Peer, error)
 	Picture(ctx context.Context) (admin.Picture, error)
 	Tags() map[string]string
@@ -38,11 +38,11 @@ type handlerNode interface {
 	Stopping() <-chan struct{}
 	HoldDir() (release func(), err error)
 	Reload(ctx context.Context, cfg config.Config) error
-	SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error
-	AuthorizeBroadcast(e node.Event, allow config.AllowList) error
+	SetQueryHandlers(allow map[string]config.AllowList, h node.QueryHandler) error
+	AuthorizeSender(e host.Event, allow config.AllowList) error
 	AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 	AwaitRoles(ctx context.Context) error
-	SenderRoles(e node.Event) pki.Roles
+	SenderRoles(e host.Event) pki.Roles
 	HandlerFailed(detail string, more ...any)
 }
 
@@ -105,10 +105,10 @@ func (h *handlers) start() {
 
 	// Events are read until the node's last one, even during shutdown, because the node delivers a
 	// broadcast only once.
-	events := make(chan node.Event)
+	events := make(chan host.Event)
 	h.tasks.Go(func() {
 		defer close(events)
-		for e := range h.node.EventsAfter(context.Background(), 0) {
+		for e := range h.node.HandlerEvents() {
 			events <- e
 		}
 	})
@@ -162,7 +162,7 @@ func (h *handlers) runProgram(ctx context.Context, p *program) error {
 
 // dispatch fills the queues until events is closed. A member event is only a signal to read the
 // peers, from which the tracker derives what the handlers receive.
-func (h *handlers) dispatch(events <-chan node.Event) {
+func (h *handlers) dispatch(events <-chan host.Event) {
 	poll := time.NewTimer(0)
 	defer poll.Stop()
 
@@ -211,18 +211,18 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 
 // isMemberEvent reports whether e is about the state of a peer. An evicted or left event with the severity "error"
 // is about this node instead; its peer, if any, is the one that rejected this node.
-func isMemberEvent(e node.Event) bool {
+func isMemberEvent(e host.Event) bool {
 	aboutSelf := e.Severity == "error" && (e.Kind == node.EventEvicted || e.Kind == node.EventLeft)
 	return !aboutSelf && slices.Contains(roster.Kinds(), roster.Kind(e.Kind))
 }
 
 // entriesFor returns those of the entries that want e.
-func entriesFor(entries []*handler, e node.Event) []*handler {
+func entriesFor(entries []*handler, e host.Event) []*handler {
 	return slices.DeleteFunc(slices.Clone(entries), func(entry *handler) bool { return !entry.wants(e) })
 }
 
 // enqueueEvent queues an event other than a member event for the given entries.
-func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
+func (h *handlers) enqueueEvent(e host.Event, entries []*handler) {
 	var subject roster.Member
 	switch {
 	case len(entries) == 0 || h.restored[broadcastID{e.Peer, e.Number}]:
@@ -238,7 +238,7 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		var err error
 		if e.Broadcast != "" {
 			// runBroadcast checks the allow list too. This early check keeps a refused member from filling the queue.
-			err = h.node.AuthorizeBroadcast(e, entry.allow)
+			err = h.node.AuthorizeSender(e, entry.allow)
 		}
 		if errors.Is(err, node.ErrStopped) {
 			// The node stopped before it had the grants to check the sender. Queue the job for the next start, and

@@ -21,33 +21,29 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // fakeNode has the events and peers that a test gives it.
 type fakeNode struct {
-	events chan node.Event
+	events chan host.Event
 
 	mu        sync.Mutex
 	peers     []node.Peer // those without a state are not listed
 	reads     int         // calls of Peers
-	answers   map[string]fanout.Handler
+	answers   map[string]node.QueryHandler
 	answer    func(ctx context.Context, name string, payload []byte) ([]byte, error)
 	failures  []string
 	printed   string // output of the last handler that failed
 	senderErr error  // the result of authorizing any sender that is in the allow list
 }
 
-func (n *fakeNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
-	return func(yield func(node.Event) bool) {
-		for {
-			select {
-			case e, ok := <-n.events:
-				if !ok || !yield(e) {
-					return
-				}
-			case <-ctx.Done():
+func (n *fakeNode) HandlerEvents() iter.Seq[host.Event] {
+	return func(yield func(host.Event) bool) {
+		for e := range n.events {
+			if !yield(e) {
 				return
 			}
 		}
@@ -61,7 +57,7 @@ func (n *fakeNode) Peers(context.Context) ([]node.Peer, error) {
 	return slices.DeleteFunc(slices.Clone(n.peers), func(p node.Peer) bool { return p.State == "" }), nil
 }
 
-func (n *fakeNode) RestoreEvent(_ context.Context, e node.Event, _ []byte) (node.Event, error) {
+func (n *fakeNode) RestoreEvent(_ context.Context, e host.Event, _ []byte) (host.Event, error) {
 	return e, nil
 }
 func (n *fakeNode) Picture(context.Context) (admin.Picture, error) {
@@ -77,11 +73,11 @@ func (n *fakeNode) Tags() map[string]string {
 func (n *fakeNode) Info() node.Info { return node.Info{Name: "self"} }
 
 func (n *fakeNode) AwaitRoles(context.Context) error   { return nil }
-func (n *fakeNode) SenderRoles(e node.Event) pki.Roles { return e.Roles }
+func (n *fakeNode) SenderRoles(e host.Event) pki.Roles { return e.Roles }
 
 func (n *fakeNode) Reload(context.Context, config.Config) error { return nil }
 
-func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ fanout.Handler) error {
+func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ node.QueryHandler) error {
 	for name := range lists {
 		n.answers[name] = func(ctx context.Context, payload []byte) ([]byte, error) { return n.answer(ctx, name, payload) }
 	}
@@ -90,10 +86,10 @@ func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ fanout.
 
 // AuthorizeQuery treats every query as coming from node-0.
 func (n *fakeNode) AuthorizeQuery(_ context.Context, list config.AllowList) error {
-	return n.AuthorizeBroadcast(node.Event{Peer: pki.ID{1, 0}}, list)
+	return n.AuthorizeSender(host.Event{Peer: pki.ID{1, 0}}, list)
 }
 
-func (n *fakeNode) AuthorizeBroadcast(e node.Event, list config.AllowList) error {
+func (n *fakeNode) AuthorizeSender(e host.Event, list config.AllowList) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !list.Matcher()(e.Peer) {
@@ -145,7 +141,7 @@ func startHandlers(t *testing.T, list ...config.Handler) *handlerTest {
 func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 	t.Helper()
 	list := cfg.On
-	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, outDir: t.TempDir()}
+	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan host.Event), answers: map[string]node.QueryHandler{}}, outDir: t.TempDir()}
 	for i := range 100 {
 		h.peers = append(h.peers, node.Peer{
 			ID: pki.ID{1, byte(i)}, Name: fmt.Sprint("node-", i), Addresses: []string{fmt.Sprintf("192.0.2.%d:7401", i)},
@@ -183,7 +179,7 @@ func (h *handlerTest) setState(state string, peers ...int) {
 	}
 	reads := n.reads
 	n.mu.Unlock()
-	h.events <- node.Event{Kind: state, Peer: n.peers[peers[0]].ID}
+	h.events <- host.Event{Kind: state, Peer: n.peers[peers[0]].ID}
 	h.waitFor("the handlers to read the peers", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -213,8 +209,8 @@ func (h *handlerTest) waitFor(what string, ok func() bool) {
 func TestPayloadsAreNotExecuted(t *testing.T) {
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: standIn("save-input payload", "save-environment env", "note done")})
 	payload := "$(touch $OUT/bad); `touch $OUT/bad` '\"; touch $OUT/bad\n& touch $OUT/bad"
-	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}} // not subscribed to
-	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
+	h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}} // not subscribed to
+	h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
 	h.waitFor("the program", func() bool { return h.read("done") != "" })
 	if got := h.read("payload"); got != payload+"\n" {
 		t.Errorf("got payload %q, want %q", got, payload+"\n")
@@ -265,8 +261,8 @@ func TestMemberEventsAreBatched(t *testing.T) {
 		all = append(all, i)
 	}
 	h.setState("dead", all...)
-	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte("first")}
-	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "b", Payload: []byte("second\n")}
+	h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte("first")}
+	h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "b", Payload: []byte("second\n")}
 	h.waitFor("the second broadcast", func() bool { return strings.Count(h.read("runs"), "broadcast") == 2 })
 	if runs := strings.Count(h.read("runs"), "dead"); runs > 20 {
 		t.Errorf("100 deaths took %d runs, want at most 20", runs)
@@ -283,7 +279,7 @@ func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 	testenv.Medium(t)
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: standIn("save-input payloads"), From: []string{pki.ID{7}.String()}})
 	for i, sender := range []byte{8, 7, 9, 7} {
-		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{sender}, Payload: []byte(fmt.Sprint(i))}
+		h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{sender}, Payload: []byte(fmt.Sprint(i))}
 	}
 	h.waitFor("the last broadcast", func() bool { return strings.Contains(h.read("payloads"), "3") })
 	if got := h.read("payloads"); got != "1\n3\n" {
@@ -314,11 +310,11 @@ func TestFullQueue(t *testing.T) {
 	// The handler blocks until the file "go" exists.
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast"}, Run: standIn("note runs", "await go", "save-input payloads")})
 	for i := range 300 {
-		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
+		h.events <- host.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
 		h.waitFor("the first run", func() bool { return h.read("runs") != "" })
 	}
 	for range 2 { // two events can be in transit, so these push the last broadcasts through
-		h.events <- node.Event{Kind: "unsubscribed"}
+		h.events <- host.Event{Kind: "unsubscribed"}
 	}
 	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -402,7 +398,7 @@ func TestEvictedMembersLeave(t *testing.T) {
 		h.setState("alive", i)
 	}
 	h.setState("evicted", 0)
-	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // node-1 refuses this node
+	h.events <- host.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // node-1 refuses this node
 	h.setState("dead", 2)
 	h.waitFor("the last event", func() bool {
 		return strings.Contains(h.read("all"), "member-failed") && strings.Contains(h.read("both"), "dead")
@@ -427,7 +423,7 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 		config.Handler{Event: []string{"broadcast:later"}, Run: standIn("save-input later")},
 	)
 	broadcast := func(name, payload string) {
-		h.events <- node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
+		h.events <- host.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
 	}
 	broadcast("slow", "first")
 	broadcast("slow", "queued")

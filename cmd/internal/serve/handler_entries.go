@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -45,7 +46,7 @@ func (h *handler) receives(kind roster.Kind) bool {
 
 // wants reports whether the handler runs for an event that is not a member event, provided that the
 // sender of a broadcast is authorized. A nil handler wants nothing.
-func (h *handler) wants(e node.Event) bool {
+func (h *handler) wants(e host.Event) bool {
 	if h != nil && e.Broadcast != "" {
 		return h.Subscribes(e.Kind) || h.Subscribes(e.Kind+":"+e.Broadcast)
 	}

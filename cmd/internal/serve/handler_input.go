@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -65,7 +66,7 @@ func (h *handlers) memberProgram(entry *handler, kind string, members []roster.M
 }
 
 // broadcastProgram returns a run of the entry's program that reads the payload of a broadcast.
-func (h *handlers) broadcastProgram(entry *handler, e node.Event) *program {
+func (h *handlers) broadcastProgram(entry *handler, e host.Event) *program {
 	return h.newProgram(entry, e.Kind, withNewline(e.Payload), "SERF_USER_EVENT="+e.Broadcast,
 		fmt.Sprintf("SERF_USER_LTIME=%d", e.Number), "G2G_EVENT_NAME="+e.Broadcast, "G2G_EVENT_FROM="+e.Peer.String(),
 		"G2G_EVENT_ROLES="+h.node.SenderRoles(e).String())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -83,7 +84,7 @@ func (h *handlers) queueChanges(current []roster.Member) {
 // noteRemoval remembers whether a peer died, left or was evicted. With a short dead.keep or after g2g forget, the
 // node may no longer list the peer at the next readMembers, and handlers would otherwise learn only that it is
 // missing.
-func (h *handlers) noteRemoval(e node.Event) {
+func (h *handlers) noteRemoval(e host.Event) {
 	i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer })
 	isRemoval := e.Kind == node.EventDead || e.Kind == node.EventLeft || e.Kind == node.EventEvicted
 	hasCapacity := len(h.removed) < len(h.members)
@@ -118,7 +119,7 @@ func (h *handlers) readMembers() bool {
 }
 
 // subject returns the current details of the peer that an event is about, as far as they are known.
-func (h *handlers) subject(e node.Event) roster.Member {
+func (h *handlers) subject(e host.Event) roster.Member {
 	if !e.Peer.IsZero() && !h.observedAt.After(e.Time) {
 		h.readMembers() // h.members predates the event; on failure, the old details have to do
 	}

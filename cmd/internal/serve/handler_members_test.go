@@ -17,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -57,7 +58,7 @@ func (b *balancer) execute(ctx context.Context, p *program) error {
 }
 
 // check compares the lists with the observer's live peers, of which there must be count.
-func (b *balancer) check(observer *host, count int) error {
+func (b *balancer) check(observer *machine, count int) error {
 	peers, err := observer.Peers(context.Background())
 	if err != nil {
 		return err
@@ -100,13 +101,13 @@ func churn(w *world, random *rand.Rand, steps int) {
 	observer.cfg.On = []config.Handler{on("join", "alive"), on("leave", "dead", "left"), on("update", "tags")}
 	observer.execute = b.execute
 	observer.join(pki.Server)
-	stopOrKill := func(h *host) {
+	stopOrKill := func(h *machine) {
 		if h.Node != nil && random.IntN(2) == 0 {
 			h.kill()
 		}
 		h.stop()
 	}
-	var servers [4]*host
+	var servers [4]*machine
 	for step := range steps {
 		i := random.IntN(len(servers))
 		switch h := servers[i]; {
@@ -158,7 +159,7 @@ func churn(w *world, random *rand.Rand, steps int) {
 
 // churningNode has peers that change without any event.
 type churningNode struct {
-	*node.Node
+	*host.Node
 	mu    sync.Mutex
 	peers []node.Peer
 }

@@ -27,7 +27,7 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 		h.join(pki.Server)
 		synctest.Sleep(15 * time.Second)
 		// The handler answers with the name of the query, and only the founder is in its from list.
-		for sender, want := range map[*host]string{w.founder: "disk_free", other: "refused:"} {
+		for sender, want := range map[*machine]string{w.founder: "disk_free", other: "refused:"} {
 			r, err := sender.Query(context.Background(), fanout.Query{Name: "disk_free"})
 			if refused := sender == other; (err != nil) != refused || len(r.Answers) != 1 ||
 				!strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {

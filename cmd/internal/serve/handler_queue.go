@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
-	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // maxQueued is the number of events that can wait for one handler. It is also the size of a batch.
@@ -42,7 +42,7 @@ type job struct {
 	taken  bool     // whether the job has stopped waiting
 
 	entry       *handler // nil for a member change
-	event       node.Event
+	event       host.Event
 	subject     roster.Member // the peer that the event is about, if any
 	senderChain []byte        // of a broadcast
 	restored    bool          // whether the broadcast was queued before the restart
@@ -202,7 +202,7 @@ func (h *handlers) runBroadcast(q *queue, j *job) {
 
 	// The sender may have lost its authorization while the job was waiting.
 	if err == nil {
-		err = h.node.AuthorizeBroadcast(e, entry.allow)
+		err = h.node.AuthorizeSender(e, entry.allow)
 	}
 	if err != nil {
 		h.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",
@@ -253,16 +253,16 @@ func (h *handlers) logResult(p *program, event string, err error) {
 }
 
 // logLost logs that the command run was not started for the broadcast e.
-func (h *handlers) logLost(run []string, e node.Event, reason string) {
+func (h *handlers) logLost(run []string, e host.Event, reason string) {
 	h.log.Warn("handler did not run for a broadcast", append(broadcastAttrs(e), "program", run[0], "reason", reason)...)
 }
 
 // logInterrupted logs that the node stopped while the command run was handling the broadcast e.
-func (h *handlers) logInterrupted(run []string, e node.Event) {
+func (h *handlers) logInterrupted(run []string, e host.Event) {
 	h.log.Warn("the node stopped while a broadcast handler was running; it will not run again",
 		append(broadcastAttrs(e), "program", run[0])...)
 }
 
-func broadcastAttrs(e node.Event) []any {
+func broadcastAttrs(e host.Event) []any {
 	return []any{"broadcast", e.Broadcast, "sender", e.Peer.Short(), "number", e.Number}
 }

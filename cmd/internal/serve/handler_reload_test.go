@@ -21,13 +21,13 @@ import (
 )
 
 // reload replaces the handlers of a running host, also for its next start.
-func (h *host) reload(entries ...config.Handler) {
+func (h *machine) reload(entries ...config.Handler) {
 	h.cfg.On = entries
 	h.w.must(h.handlers.Reload(context.Background(), h.cfg))
 }
 
 // only returns the entry with an allow list of the given hosts. Without hosts, the list allows no one.
-func only(entry config.Handler, hosts ...*host) config.Handler {
+func only(entry config.Handler, hosts ...*machine) config.Handler {
 	var ids []string
 	for _, h := range hosts {
 		ids = append(ids, h.ID().String())
@@ -105,7 +105,7 @@ func reloadAtRandom(w *world, random *rand.Rand) {
 		}
 		return ctx.Err()
 	}
-	senders := []*host{w.founder, other, h.join(pki.Server)}
+	senders := []*machine{w.founder, other, h.join(pki.Server)}
 	endRun := func(program string) {
 		if model.running[program] {
 			finish[program] <- struct{}{}
@@ -115,7 +115,7 @@ func reloadAtRandom(w *world, random *rand.Rand) {
 	settle(15 * time.Second)
 	for step := range 120 {
 		program := programs[random.IntN(3)]
-		allowed := slices.DeleteFunc(slices.Clone(senders), func(*host) bool { return random.IntN(3) == 0 })
+		allowed := slices.DeleteFunc(slices.Clone(senders), func(*machine) bool { return random.IntN(3) == 0 })
 		switch n := random.IntN(40); {
 		case n < 15:
 			sender := senders[random.IntN(3)]
@@ -222,7 +222,7 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 }
 
 // ask returns what the only node with a handler answers, or "<nil>" if there is none.
-func (h *host) ask(name string) string {
+func (h *machine) ask(name string) string {
 	r, err := h.Query(context.Background(), fanout.Query{Name: name, Budget: 20 * time.Second})
 	if len(r.Answers) == 0 {
 		return fmt.Sprint(err)
@@ -270,7 +270,7 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 		slow := on("slow", "query:slow")
 		h.reload(slow, load)
 		var queries sync.WaitGroup
-		ask := func(sender *host, name, want string) {
+		ask := func(sender *machine, name, want string) {
 			queries.Go(func() {
 				if got := sender.ask(name); !strings.HasPrefix(got, want) {
 					t.Errorf("%s got %q for %s, want %q", sender.cfg.Name, got, name, want)
@@ -339,7 +339,7 @@ func TestDeniedSenders(t *testing.T) {
 }
 
 // forgetNetwork deletes the databases of a stopped host, and keeps its identity.
-func (h *host) forgetNetwork() {
+func (h *machine) forgetNetwork() {
 	names, err := filepath.Glob(filepath.Join(h.dir, "*.db"))
 	h.w.must(err)
 	for _, name := range names {

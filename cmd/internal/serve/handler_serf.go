@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -118,7 +119,7 @@ func (s *serfMode) resolve(ctx context.Context, names []string) {
 }
 
 // predatesJoin reports whether another member sent a broadcast before this node joined the network.
-func (s *serfMode) predatesJoin(ctx context.Context, e node.Event) bool {
+func (s *serfMode) predatesJoin(ctx context.Context, e host.Event) bool {
 	if s.joinedAt == 0 {
 		if p, err := s.node.Picture(ctx); err == nil && p.Gossip != nil {
 			s.joinedAt = p.Gossip.MemberFrom

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -186,7 +187,7 @@ func (h *handlers) loadState() {
 
 // requeue queues a saved broadcast, or logs why it cannot run.
 func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Duration) {
-	e := node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: b.Name, Number: b.Number, Payload: b.Payload}
+	e := host.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: b.Name, Number: b.Number, Payload: b.Payload}
 	h.restored[broadcastID{sender, b.Number}] = true // after a crash, the node may deliver it again
 	switch entries := entriesRunning(h.currentEntries(), b.Run, e); {
 	case b.Started:
@@ -201,7 +202,7 @@ func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Durati
 }
 
 // entriesRunning returns those of the entries that run the given command for e.
-func entriesRunning(entries []*handler, run []string, e node.Event) []*handler {
+func entriesRunning(entries []*handler, run []string, e host.Event) []*handler {
 	return slices.DeleteFunc(entriesFor(entries, e), func(entry *handler) bool { return !slices.Equal(entry.Run, run) })
 }
 

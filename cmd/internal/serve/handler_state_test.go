@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -30,46 +31,46 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		lost        = "v1; v4"
 		interrupted = `while a broadcast handler was running; it will not run again" broadcast=deploy`
 	)
-	stop := func(h, _ *host) { h.stop() }
-	overwrite := func(h *host, change func(string) string) {
+	stop := func(h, _ *machine) { h.stop() }
+	overwrite := func(h *machine, change func(string) string) {
 		path := filepath.Join(h.dir, store.HandlerQueueFile)
 		data, err := os.ReadFile(path)
 		h.w.must(err)
 		h.w.must(os.WriteFile(path, []byte(change(string(data))), 0o600))
 	}
 	for name, c := range map[string]struct {
-		down     func(h, sender *host) // takes h down; v4 is then sent before h restarts
-		ran, log string                // the payloads that ran, and a part of the log
+		down     func(h, sender *machine) // takes h down; v4 is then sent before h restarts
+		ran, log string                   // the payloads that ran, and a part of the log
 	}{
 		"orderly": {stop, all, interrupted},
-		"killed":  {func(h, _ *host) { h.kill(); h.log.Reset() }, all, interrupted},
-		"twice":   {func(h, _ *host) { h.stop(); h.start(); h.stop() }, all, interrupted},
-		"killed before the node saved what it had heard": {func(h, _ *host) {
+		"killed":  {func(h, _ *machine) { h.kill(); h.log.Reset() }, all, interrupted},
+		"twice":   {func(h, _ *machine) { h.stop(); h.start(); h.stop() }, all, interrupted},
+		"killed before the node saved what it had heard": {func(h, _ *machine) {
 			h.kill()
 			h.w.must(os.Remove(filepath.Join(h.dir, store.HeardFile)))
 		}, all, interrupted},
-		"sender evicted meanwhile": {func(h, sender *host) {
+		"sender evicted meanwhile": {func(h, sender *machine) {
 			h.stop()
 			// The eviction applies, although the only server that could confirm it is stopped.
 			if err := h.w.founder.Evict(context.Background(), sender.ID(), "test"); !errors.Is(err, node.ErrUnreachable) {
 				h.w.must(fmt.Errorf("evict: got %w, want ErrUnreachable", err))
 			}
 		}, lost, interrupted},
-		"sender forged": {func(h, sender *host) {
+		"sender forged": {func(h, sender *machine) {
 			h.stop()
 			overwrite(h, strings.NewReplacer(sender.ID().String(), h.w.founder.ID().String()).Replace)
 		}, lost, "does not belong to the sender"},
-		"handler changed": {func(h, _ *host) {
+		"handler changed": {func(h, _ *machine) {
 			h.stop()
 			h.cfg.On = []config.Handler{on("other", "user")}
 		}, lost, "the handler was changed or removed"},
-		"long downtime": {func(h, sender *host) {
+		"long downtime": {func(h, sender *machine) {
 			h.stop()
 			sender.stop()
 			time.Sleep(broadcasts.Life + time.Second)
 			sender.start()
 		}, lost, "stopped for too long"},
-		"damaged file": {func(h, _ *host) {
+		"damaged file": {func(h, _ *machine) {
 			h.stop()
 			overwrite(h, func(s string) string { return s[:len(s)/2] })
 		}, lost, "failed to load the queued broadcasts"},
@@ -145,7 +146,7 @@ func TestHandlersWithoutDisk(t *testing.T) {
 
 // queueBehindSlowRun restarts the founder with a handler that blocks on an alive event until finish is called, and
 // queues broadcast v1 behind that run. The handler records the payloads of broadcasts in ran.
-func queueBehindSlowRun(w *world, ran *recorder) (h *host, finish func()) {
+func queueBehindSlowRun(w *world, ran *recorder) (h *machine, finish func()) {
 	h = w.founder
 	finished := make(chan struct{})
 	h.stop()
@@ -171,9 +172,9 @@ func queueBehindSlowRun(w *world, ran *recorder) (h *host, finish func()) {
 
 // A saved broadcast does not run while its start cannot be recorded, or it would run twice.
 func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
-	for name, fail := range map[string]func(*host){
-		"unreadable": func(h *host) { h.handlers.state.queue.dir = filepath.Join(h.dir, "missing") },
-		"after a save that took effect but reported an error": func(h *host) {
+	for name, fail := range map[string]func(*machine){
+		"unreadable": func(h *machine) { h.handlers.state.queue.dir = filepath.Join(h.dir, "missing") },
+		"after a save that took effect but reported an error": func(h *machine) {
 			const readOnly = "copy" // the store refuses to write or remove this name
 			h.w.must(os.Link(filepath.Join(h.dir, store.HandlerQueueFile), filepath.Join(h.dir, readOnly)))
 			h.handlers.state.queue.name = readOnly
@@ -203,12 +204,12 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 // Downtime counts from when the node stopped, not from when the queue last changed.
 func TestLongWaitIsNotDowntime(t *testing.T) {
 	// In both cases, v1 was queued more than broadcasts.Life ago, but the node was down for less than that.
-	for name, down := range map[string]func(*host){
-		"crash": func(h *host) {
+	for name, down := range map[string]func(*machine){
+		"crash": func(h *machine) {
 			time.Sleep(broadcasts.Life + time.Second)
 			h.kill()
 		},
-		"shutdown": func(h *host) {
+		"shutdown": func(h *machine) {
 			h.stop()
 			time.Sleep(broadcasts.Life - time.Second)
 		},
@@ -236,7 +237,7 @@ func TestLastSavePrecedesUnlock(t *testing.T) {
 		h := newHandlers(lateNode{n, allowSave}, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
 		w.founder.handlers = h
 		h.start()
-		w.must(n.Leave(context.Background()))
+		go func() { _ = n.Close() }() // stop reports its error
 		select {
 		case <-n.Done():
 			w.Error("the node released its data directory before the last save")
@@ -252,13 +253,13 @@ func TestLastSavePrecedesUnlock(t *testing.T) {
 
 // A lateNode delays the end of its events, and with it the last save, until end is closed.
 type lateNode struct {
-	*node.Node
+	*host.Node
 	end chan struct{}
 }
 
-func (n lateNode) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[node.Event] {
-	return func(yield func(node.Event) bool) {
-		n.Node.EventsAfter(ctx, sequence)(yield)
+func (n lateNode) HandlerEvents() iter.Seq[host.Event] {
+	return func(yield func(host.Event) bool) {
+		n.Node.HandlerEvents()(yield)
 		<-n.end
 	}
 }

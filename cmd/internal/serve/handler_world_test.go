@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/pki"
@@ -27,14 +28,14 @@ import (
 type world struct {
 	*testing.T
 	net      *memnet.Network
-	founder  *host
-	hosts    []*host
+	founder  *machine
+	hosts    []*machine
 	lastHost int
 }
 
-// A host is a data directory whose node may be running.
-type host struct {
-	*node.Node // nil while it is stopped
+// A machine is a host with a data directory whose node may be running.
+type machine struct {
+	*host.Node // nil while it is stopped
 	w          *world
 	dir, ip    string
 	cfg        config.Config
@@ -62,8 +63,8 @@ func inWorld(t *testing.T, f func(*world)) {
 }
 
 // newHost returns a host with the next IP address, whose node is not started.
-func (w *world) newHost(name string) *host {
-	h := &host{w: w, dir: w.TempDir(), cfg: config.Default()}
+func (w *world) newHost(name string) *machine {
+	h := &machine{w: w, dir: w.TempDir(), cfg: config.Default()}
 	h.cfg.Name = name
 	h.newAddress()
 	w.hosts = append(w.hosts, h)
@@ -71,24 +72,24 @@ func (w *world) newHost(name string) *host {
 }
 
 // newAddress gives the host the next unused IP address, which applies from its next start.
-func (h *host) newAddress() {
+func (h *machine) newAddress() {
 	h.w.lastHost++
 	h.ip = fmt.Sprint("10.0.0.", h.w.lastHost)
 }
 
 // join starts the node with a token from the founder, and returns h.
-func (h *host) join(mode pki.Mode) *host {
+func (h *machine) join(mode pki.Mode) *machine {
 	token, _, err := h.w.founder.Nominate(context.Background(), node.NominateRequest{Mode: mode})
 	h.w.must(err)
 	h.startWith(node.Options{Token: token.Reveal()})
 	return h
 }
 
-func (h *host) start() { h.startWith(node.Options{}) }
+func (h *machine) start() { h.startWith(node.Options{}) }
 
 // startWith starts the node on the in-memory network, and its handlers if h.execute is set. The node resolves the
 // name web.example to 10.0.0.4.
-func (h *host) startWith(o node.Options) {
+func (h *machine) startWith(o node.Options) {
 	network, cut := h.w.net.Host(h.ip), new(atomic.Bool)
 	o.NoAdmin = true
 	o.Listen = func(_, address string) (net.Listener, error) {
@@ -102,16 +103,16 @@ func (h *host) startWith(o node.Options) {
 	h.cfg.Gossip.Listen, h.cfg.Register.Listen = h.ip+":7401", h.ip+":7402"
 	n, err := node.Start(context.Background(), h.dir, h.cfg, o)
 	h.w.must(err)
-	h.Node, h.cut = n, cut
+	h.Node, h.cut = &host.Node{Node: n}, cut
 	if h.execute != nil {
-		h.handlers = newHandlers(n, h.cfg, h.dir, nil, slog.New(slog.NewTextHandler(&h.log, nil)))
+		h.handlers = newHandlers(h.Node, h.cfg, h.dir, nil, slog.New(slog.NewTextHandler(&h.log, nil)))
 		h.handlers.execute = h.execute
 		h.handlers.start()
 	}
 }
 
 // stop shuts the node down gracefully, if it is running.
-func (h *host) stop() {
+func (h *machine) stop() {
 	if h.Node == nil {
 		return
 	}
@@ -123,7 +124,7 @@ func (h *host) stop() {
 }
 
 // kill stops the node without notifying its peers, and discards what its handlers save from now on.
-func (h *host) kill() {
+func (h *machine) kill() {
 	synctest.Wait()
 	h.cut.Store(true)
 	if h.handlers != nil {
@@ -134,7 +135,7 @@ func (h *host) kill() {
 }
 
 // hasQueueFile reports whether the handlers have a queue file, which must be private.
-func (h *host) hasQueueFile() bool {
+func (h *machine) hasQueueFile() bool {
 	info, err := os.Stat(filepath.Join(h.dir, store.HandlerQueueFile))
 	if err == nil && os.PathSeparator == '/' && info.Mode().Perm() != 0o600 {
 		h.w.Errorf("the queue file has mode %s", info.Mode())

@@ -1,16 +1,9 @@
 package serve
 
-import "os"
+import "github.com/g2g-net/g2g/node/host"
 
 // handoverFormat is the version of a handover and of its items. It changes only if the previous one cannot be read.
 const handoverFormat = 1
-
-// An item is an open file, or only data, for the next program. It is the type Item of node/internal/conn/handover.
-type item = struct {
-	Name string
-	File *os.File
-	Data []byte
-}
 
 // monitorItem is the name of the monitoring port's listener, whose data is its configured address.
 const monitorItem = "monitor"
@@ -22,5 +15,5 @@ type handover struct {
 	Member   bool   `json:"member"`   // the node belongs to a network, so it needs no token
 	Settings []byte `json:"settings"` // those that were in effect, as a g2g.toml
 
-	items []item
+	items []host.Item
 }

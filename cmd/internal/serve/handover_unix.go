@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/g2g-net/g2g/node/host"
 )
 
 const canExecute = true
@@ -68,7 +70,7 @@ func readHandover(r *bufio.Reader) (handover, error) {
 		if _, err := io.ReadFull(r, data); err != nil {
 			return handover{}, err
 		}
-		it := item{Name: listed.Name, Data: data}
+		it := host.Item{Name: listed.Name, Data: data}
 		if listed.Descriptor != 0 {
 			it.File = adopt(listed.Descriptor, listed.Path)
 		}

@@ -10,8 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/monitor"
 )
 
@@ -23,10 +26,10 @@ const (
 	monitorIdle    = 2 * time.Minute
 )
 
-// A monitored is the node that monitoring systems see. Until the node exists, the process is
-// healthy but not ready, so that it is not killed while it waits for its token.
+// A monitored is the monitoring port. Until the node exists, the process is healthy but not ready, so that it is not
+// killed while it waits for its token.
 type monitored struct {
-	node atomic.Pointer[node.Node]
+	current atomic.Pointer[endpoints]
 
 	// Set by open, unless the address is empty.
 	address  string
@@ -34,20 +37,36 @@ type monitored struct {
 	serving  *http.Server
 }
 
-// Picture implements monitor.Source.
-func (m *monitored) Picture(ctx context.Context) (admin.Picture, error) {
-	if n := m.node.Load(); n != nil {
-		return n.Picture(ctx)
-	}
-	return admin.Picture{Version: node.Version}, nil
+// The endpoints serve requests until they are replaced.
+type endpoints struct {
+	handler http.Handler
+	ctx     context.Context //nolint:containedctx // ends when they are replaced
+	cancel  context.CancelFunc
 }
 
-// Counters implements monitor.Source.
-func (m *monitored) Counters() []admin.Counter {
-	if n := m.node.Load(); n != nil {
-		return n.Counters()
+// watch makes the port describe n, which is nil until the node exists. It does nothing if the port is not open.
+func (m *monitored) watch(n *node.Node) {
+	if m.address == "" {
+		return
 	}
-	return nil
+	next := &endpoints{handler: monitor.Handler(n)}
+	next.ctx, next.cancel = context.WithCancel(context.Background())
+	if previous := m.current.Swap(next); previous != nil {
+		previous.cancel()
+	}
+}
+
+// ServeHTTP serves a request with the current endpoints. A gRPC health watch ends when they are replaced, so that its client
+// asks again, and does not wait forever for a node that it cannot see.
+func (m *monitored) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	e := m.current.Load()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	isWatch := r.URL.Path == healthpb.Health_Watch_FullMethodName
+	if isWatch {
+		defer context.AfterFunc(e.ctx, cancel)()
+	}
+	e.handler.ServeHTTP(w, r.WithContext(ctx))
 }
 
 // open serves metrics and health checks at address, unless that is empty, until end is called. It uses the
@@ -65,6 +84,7 @@ func (m *monitored) open(address string, inherited net.Listener, log *slog.Logge
 
 	m.address = address
 	m.listener = l
+	m.watch(nil)
 	m.serving = m.server(log)
 	go func() { _ = m.serving.Serve(l) }() // until end
 	log.Info("metrics and health checks are served", "address", l.Addr().String())
@@ -72,7 +92,7 @@ func (m *monitored) open(address string, inherited net.Listener, log *slog.Logge
 }
 
 // handOver keeps the port for the next program, so that a probe waits instead of finding the node stopped.
-func (m *monitored) handOver() []item {
+func (m *monitored) handOver() []host.Item {
 	l, ok := m.listener.(*net.TCPListener)
 	if !ok {
 		return nil
@@ -83,7 +103,7 @@ func (m *monitored) handOver() []item {
 	}
 	_ = l.Close()
 	m.serving.SetKeepAlivesEnabled(false)
-	return []item{{Name: monitorItem, File: file, Data: []byte(m.address)}}
+	return []host.Item{{Name: monitorItem, File: file, Data: []byte(m.address)}}
 }
 
 func listenMonitor(address string, log *slog.Logger) (net.Listener, error) {
@@ -101,7 +121,7 @@ func listenMonitor(address string, log *slog.Logger) (net.Listener, error) {
 // server returns the HTTP server of the monitoring port.
 func (m *monitored) server(log *slog.Logger) *http.Server {
 	server := &http.Server{
-		Handler: monitor.Handler(m), Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
+		Handler: m, Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: (&connLimiter{conns: map[net.Conn]bool{}}).changed,
 	}
 	server.Protocols.SetHTTP1(true)

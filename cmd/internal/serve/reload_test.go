@@ -61,7 +61,7 @@ func TestReload(t *testing.T) {
 		`level=INFO msg="setting changed" key=services was="" is=mesh:1 origin="file `,
 		`level=INFO msg="setting changed" key=log.level was=info is=debug origin="file `,
 		`msg="configuration reloaded"`)
-	if node.last.Name != "flagged" || !slices.Equal(node.last.Services, []string{"mesh:1"}) {
+	if node.last.Name != "flagged" || !slices.Equal(node.last.Seeds, []string{"mesh:1"}) {
 		t.Errorf("the node got %+v, want the name from the flag and the seeds from the file", node.last)
 	}
 	if strings.Contains(log.String(), "key=name") {
@@ -80,7 +80,7 @@ func TestReload(t *testing.T) {
 	// The same holds for a configuration that the node rejects.
 	node.reloadErr = errors.New("it does not fit")
 	clitest.WantContains(t, reloadWith("[log]\nlevel = \"error\"\n"), `level=ERROR msg="failed to reload configuration, keeping the current settings" error="it does not fit"`)
-	if !logger.Enabled(t.Context(), slog.LevelDebug) || r.current.Services == nil {
+	if !logger.Enabled(t.Context(), slog.LevelDebug) || r.current.Seeds == nil {
 		t.Error("a rejected configuration changed the log level or the seeds")
 	}
 	node.reloadErr = nil

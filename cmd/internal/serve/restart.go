@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // A process is g2g serve across its restarts, in each of which it replaces its program and keeps its sockets.
@@ -91,7 +92,7 @@ func (p *process) isReady() bool {
 
 // takeMonitor returns the inherited listener of the monitoring port if that still has the address, and otherwise nil.
 func (p *process) takeMonitor(address string) net.Listener {
-	i := slices.IndexFunc(p.from.items, func(it item) bool { return it.Name == monitorItem })
+	i := slices.IndexFunc(p.from.items, func(it host.Item) bool { return it.Name == monitorItem })
 	if i < 0 {
 		return nil
 	}
@@ -161,7 +162,7 @@ type restarter struct {
 }
 
 // Inherited returns the files for the node.
-func (r *restarter) Inherited() []item {
+func (r *restarter) Inherited() []host.Item {
 	items := r.process.from.items
 	r.process.from.items = nil
 	return items
@@ -216,7 +217,7 @@ func (r *restarter) stopHandlers() {
 }
 
 // HandOver takes the files of the node that has stopped.
-func (r *restarter) HandOver(items []item) {
+func (r *restarter) HandOver(items []host.Item) {
 	p := r.process
 	settings := config.Template(r.settings())
 	isMember := r.handlers.node.Info().Member

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // Name is the name of the command that runs a node.
@@ -215,9 +216,9 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	defer reload.gc.stop()
 
 	endStandBy := func() {}
-	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
-		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
-		Setup: func(n *node.Node) error {
+	r, err := local.StartWith(ctx, o.dir, loaded.Config, host.Options{
+		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Program: reload, Standalone: true,
+		Setup: func(n *host.Node) error {
 			// Keep the saved copy of a lost file, so that the next start warns again, and that of a file that is not in use.
 			if !lost && p.failure == nil {
 				cli.RememberConfig(o.dir)
@@ -227,7 +228,7 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 			if token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
-			reload.monitor.node.Store(n)
+			reload.monitor.watch(n.Node)
 			return nil
 		},
 	})

@@ -83,7 +83,7 @@ have up to 64 seed addresses.`,
 		s, ok := api.ServiceAt(services, address)
 		if !ok || s.Origin == api.OriginPeers {
 			return &cli.Failure{
-				Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
+				Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxSeeds),
 				Hint: "remove an address first with g2g seeds remove ADDRESS", Code: cli.ExitFailed,
 			}
 		}

@@ -2,7 +2,6 @@ package balancer
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
-	"github.com/g2g-net/g2g/pki"
 )
 
 var lastHeader = metadata.Pairs(inflight.Last, "true")
@@ -31,9 +29,6 @@ func (p *policy) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	c.link.begin()
 	c.presented = c.link.present(&r)
 	r.Done = c.done
-	if report, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		report(c.link.peer)
-	}
 	if c.attempt != nil {
 		c.attempt.Picked(c.link.peer)
 	}
@@ -136,18 +131,4 @@ func (p *policy) failures() error {
 		texts = append(texts[:maxNamed], fmt.Sprintf("%d more", more))
 	}
 	return errors.New("no peer that serves this service is reachable: " + strings.Join(texts, "; "))
-}
-
-type pickedKey struct{}
-
-// WithPicked returns a context in which the balancer reports each peer that it picks, after any earlier callbacks.
-func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
-	if existing, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		added := report
-		report = func(peer pki.ID) {
-			existing(peer)
-			added(peer)
-		}
-	}
-	return context.WithValue(ctx, pickedKey{}, report)
 }

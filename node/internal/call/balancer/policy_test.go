@@ -458,17 +458,18 @@ func TestCallsWhileTheOrderChanges(t *testing.T) {
 		picker := c.picker()
 		var called pki.ID
 		go func() {
-			r, err := picker.Pick(balancer.PickInfo{Ctx: WithPicked(context.Background(), func(id pki.ID) { called = id })})
+			r, err := picker.Pick(balancer.PickInfo{Ctx: context.Background()})
 			if err != nil {
 				t.Error(err)
 				return
 			}
+			called = r.SubConn.(*subConn).peer
 			r.Done(balancer.DoneInfo{BytesSent: true, Err: status.Error(codes.Unavailable, "bad")})
 		}()
 		c.setOrder(p, peers(3))
 		synctest.Wait()
 		if called != peers(1)[0] {
-			t.Errorf("WithPicked reported %v, want the first peer", called)
+			t.Errorf("picked %v, want the first peer", called)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func Choose(f Filter, from Snapshot, identify func(pki.ID) allow.Member) Choice 
 // Offering yields the available members that offer the service, healthy or not, and why each cannot take calls.
 func (c Choice) Offering(yield func(gossip.Place, Reasons) bool) {
 	for _, p := range c.From.Order() {
-		if !c.anyMember && c.Offer(p).Name == "" { // spares most members the other checks
+		if c.Offer(p).Name == "" { // spares most members the other checks
 			continue
 		}
 		if !yield(p, c.Check(p, c.Identify(p.ID))) {
@@ -45,7 +45,7 @@ func (c Choice) Offering(yield func(gossip.Place, Reasons) bool) {
 
 // Serving is like Offering, but leaves out the members with a reason in [NotServing], and is usually much faster.
 func (c Choice) Serving(yield func(gossip.Place, Reasons) bool) {
-	if c.anyMember || c.Selector.Service == AnyService { // no selector describes these
+	if c.Selector.Service == AnyService { // no selector describes it
 		c.Offering(func(p gossip.Place, reasons Reasons) bool { return reasons.Has(NotServing) || yield(p, reasons) })
 		return
 	}

@@ -64,9 +64,8 @@ type Filter struct {
 	// servers provide those, but each describes only itself, so only a provider of every sibling is asked.
 	Siblings []Filter
 
-	text      string           // of Selector
-	list      config.AllowList // as Allow was configured
-	anyMember bool             // the member need not offer a service
+	text string           // of Selector
+	list config.AllowList // as Allow was configured
 }
 
 // ForService returns the filter for the providers of a valid selector that the list allows. The name may be [AnyService].
@@ -77,11 +76,6 @@ func ForService(selector string, list config.AllowList) Filter {
 		return Filter{}
 	}
 	return Filter{Selector: pki.Selector{Service: name, Tags: tags}, Allow: allow.Of(list), text: selector, list: list}
-}
-
-// ForPeer returns the filter for one member, whatever it serves, while the list allows it.
-func ForPeer(id pki.ID, list config.AllowList) Filter {
-	return Filter{Peer: id, Allow: allow.Of(list), list: list, anyMember: true}
 }
 
 // ForRule returns the filter of a forward. portRules holds all rules on its port, and may be nil.
@@ -140,7 +134,7 @@ func (f Filter) siblingsAt(p gossip.Place, m allow.Member) (n int) {
 // CheckRecord is like Check, but returns only the reasons that no allow list has a part in.
 func (f Filter) CheckRecord(p gossip.Place) (reasons Reasons) {
 	offer := f.Offer(p)
-	if offer.Name == "" && !f.anyMember {
+	if offer.Name == "" {
 		reasons |= NoOffer
 	}
 	if !pki.HasTags(p.Tags, f.Selector.Tags) {

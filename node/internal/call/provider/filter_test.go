@@ -113,8 +113,6 @@ func TestWhichMembersAFilterAccepts(t *testing.T) {
 		{"proxy", rule("db", config.ProtocolHTTPProxy), "tcp"},
 		{"proxy for every service", rule("*", config.ProtocolHTTPProxy), "tcp"},
 		{"proxy with tags", rule("*?env=prod", config.ProtocolHTTPProxy), ""},
-		{"peer", ForPeer(pki.ID{5}, config.Allow("*")), "bare"},
-		{"peer without the role", ForPeer(pki.ID{5}, config.Allow("role:db")), ""},
 	} {
 		usable := Choice{Filter: c.filter, From: members, Identify: withoutRoles}.Usable()
 		if got := strings.Join(lists.Map(usable, func(p gossip.Place) string { return p.Name }), " "); got != c.want {

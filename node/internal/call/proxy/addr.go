@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net"
 	"strings"
 
 	"github.com/g2g-net/g2g/pki"
@@ -17,6 +18,17 @@ const (
 type Addr struct {
 	ID      pki.ID // authenticated by the TLS handshake
 	Service string // empty at the end that dialed
+}
+
+// An AddrFunc converts an address to the type that a program sees.
+type AddrFunc func(Addr) net.Addr
+
+// of converts a. A nil function leaves it unchanged.
+func (show AddrFunc) of(a Addr) net.Addr {
+	if show == nil {
+		return a
+	}
+	return show(a)
 }
 
 // Network returns "g2g".

@@ -78,6 +78,7 @@ type Target struct {
 	// From is set for a program in this process, and is then this node. Its tunnels do not keep a
 	// stopping node from closing if they are idle.
 	From pki.ID
+	Show AddrFunc // optional
 }
 
 // A dialer holds the forwards without a port that [Forwards.Dial] creates.
@@ -122,7 +123,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target, deadline time.Time) (*Tu
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
 	}
 
-	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
+	nodeEnd, callerEnd := newPipe(nil, to.Show.of(Addr{ID: to.From}))
 	s := newSocket(nodeEnd)
 	s.dialDeadline = deadline
 	s.allowPause(f.config)
@@ -174,7 +175,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target, deadline time.Time) (*Tu
 		if !to.From.IsZero() {
 			s.call.WatchDelivery(t.closed.Load)
 		}
-		callerEnd.remote = Addr{ID: seen.Peer(), Service: d.service}
+		callerEnd.remote = to.Show.of(Addr{ID: seen.Peer(), Service: d.service})
 		return t, seen.Provider(), nil
 	}
 	return nil, lastAttempt.Explain(ctx, lastErr), t.Wait()

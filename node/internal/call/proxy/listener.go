@@ -59,6 +59,7 @@ func (c *Accepted) allowed() bool {
 // A Listener is the backend of a TCP route that a program in this process serves.
 type Listener struct {
 	addr    Addr
+	show    AddrFunc
 	members Members // nil if there are no callers to check
 	list    atomic.Pointer[config.AllowList]
 	queue   chan *Accepted
@@ -71,16 +72,16 @@ type Listener struct {
 }
 
 // NewListener returns a listener that accepts connections until ctx ends. Its first Close calls remove.
-func NewListener(ctx context.Context, addr Addr, members Members, remove func()) *Listener {
-	l := &Listener{addr: addr, members: members, queue: make(chan *Accepted, backlog), remove: remove, stopping: ctx}
+func NewListener(ctx context.Context, addr Addr, show AddrFunc, members Members, remove func()) *Listener {
+	l := &Listener{addr: addr, show: show, members: members, queue: make(chan *Accepted, backlog), remove: remove, stopping: ctx}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { l.Fail(net.ErrClosed) })
 	context.AfterFunc(l.ctx, func() { stop() })
 	return l
 }
 
-// Addr returns the listener's [Addr].
-func (l *Listener) Addr() net.Addr { return l.addr }
+// Addr returns the listener's address.
+func (l *Listener) Addr() net.Addr { return l.show.of(l.addr) }
 
 // Accept returns the next connection whose caller still has access.
 func (l *Listener) Accept() (net.Conn, error) {
@@ -92,14 +93,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 			}
 			newSocket(c).close()
 		case <-l.ctx.Done():
-			return nil, &net.OpError{Op: "accept", Net: network, Addr: l.addr, Err: context.Cause(l.ctx)}
+			return nil, &net.OpError{Op: "accept", Net: network, Addr: l.Addr(), Err: context.Cause(l.ctx)}
 		}
 	}
 }
 
 // Close withdraws the service. Accepted connections stay open, and the others are reset.
 func (l *Listener) Close() error {
-	err := error(&net.OpError{Op: "close", Net: network, Addr: l.addr, Err: net.ErrClosed})
+	err := error(&net.OpError{Op: "close", Net: network, Addr: l.Addr(), Err: net.ErrClosed})
 	l.closed.Do(func() {
 		l.Fail(net.ErrClosed)
 		l.remove()
@@ -123,7 +124,7 @@ func (l *Listener) Fail(err error) {
 
 // connect queues a connection for Accept, and returns its other end.
 func (l *Listener) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
-	ours, theirs := newPipe(Addr{ID: caller.ID}, l.addr)
+	ours, theirs := newPipe(l.show.of(Addr{ID: caller.ID}), l.Addr())
 	select {
 	case l.queue <- &Accepted{pipe: theirs, caller: caller, listener: l}:
 	case <-l.ctx.Done():

@@ -74,7 +74,7 @@ func (r *Routes) startLoopback(self func() pki.Member) bool {
 	l.once.Do(func() {
 		budget := r.config.Calls.Budget()
 		l.self = self
-		l.listener = NewListener(context.Background(), Addr{}, nil, func() {})
+		l.listener = NewListener(context.Background(), Addr{}, nil, nil, func() {})
 		l.server = grpc.NewServer(append(localServerOptions(budget),
 			grpc.MaxConcurrentStreams(2*inflight.MaxPerMember), // so that calls beyond the limit are refused, not queued
 			grpc.MaxRecvMsgSize(max(r.config.MaxMessage, chunkSize)), grpc.UnknownServiceHandler(r.handleLoopback),

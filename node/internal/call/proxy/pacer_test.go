@@ -33,7 +33,7 @@ const (
 // which the route's connections arrive.
 func callOwnRoute(t *testing.T, protocol, method string) (grpc.ClientStream, net.Listener) {
 	self := pki.Member{ID: first}
-	backend := NewListener(t.Context(), Addr{}, nil, func() {})
+	backend := NewListener(t.Context(), Addr{}, nil, nil, func() {})
 	t.Cleanup(func() { _ = backend.Close() })
 
 	routes := NewRoutes(RoutesConfig{
@@ -136,7 +136,7 @@ func scarceCall(t *testing.T) *inflight.Call {
 // A paced upload learns that its connection has broken, even if nothing reads the responses.
 func TestStalledTunnelUploadEndsWithItsConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := NewListener(t.Context(), Addr{}, nil, func() {})
+		l := NewListener(t.Context(), Addr{}, nil, nil, func() {})
 		links := make(chan net.Conn, 1)
 		dial := func(ctx context.Context, _ string) (net.Conn, error) {
 			link, err := l.connect(ctx, pki.Member{})

@@ -165,12 +165,9 @@ func (u *Upstream) isMeant(reasons provider.Reasons) bool {
 	return !reasons.Has(provider.NotMeant) && !askedForOthers
 }
 
-// whyNone explains why a program's connection has no provider, if the cause is its named peer or its allow list.
+// whyNone explains why a program's connection has no provider, if the cause is its allow list.
 // Otherwise, it returns nil.
 func whyNone(t balancer.Target, c provider.Choice) error {
-	if !c.Peer.IsZero() {
-		return fmt.Errorf("node %s is not available, or is not in the allow list%s", c.Peer, c.Allow.Accepts())
-	}
 	if _, excluded := c.Excluded(); excluded {
 		return fmt.Errorf("no available provider of %s is in the allow list%s", t.Service, c.Allow.Accepts())
 	}

@@ -71,13 +71,10 @@ func ForwardResolver(n Node, caller patience.Caller, s Selection) balancer.Build
 }
 
 // ProgramResolver returns the resolver for a program's connections to the providers that a list allows. It serves any
-// target. If peer is set, the connections are to that member, whatever it serves.
-func ProgramResolver(n Node, caller patience.Caller, peer pki.ID, list config.AllowList) balancer.Builder {
+// target.
+func ProgramResolver(n Node, caller patience.Caller, list config.AllowList) balancer.Builder {
 	return func(t balancer.Target) balancer.Source {
 		filter := t.Filter(list)
-		if !peer.IsZero() {
-			filter = provider.ForPeer(peer, list)
-		}
 		return &Source{Node: n, target: t, filter: filter, searches: filter.Searches(), caller: caller, explains: true}
 	}
 }
@@ -117,7 +114,7 @@ func (s *Source) Providers() balancer.Providers {
 func (s *Source) Caller() patience.Caller { return s.caller }
 
 // balances reports whether the connection can have several providers.
-func (s *Source) balances() bool { return s.filter.Peer.IsZero() && len(s.searches) > 0 }
+func (s *Source) balances() bool { return len(s.searches) > 0 }
 
 // Track implements [balancer.Source].
 func (s *Source) Track(report func() balance.Report) (untrack func()) {

@@ -39,7 +39,7 @@ func TestSourceListsProviders(t *testing.T) {
 	} {
 		list := config.Allow(pki.ID{1}.String(), pki.ID{2}.String(), pki.ID{3}.String())
 		target := balancer.Target{Service: "db?env=prod", Application: true}
-		got := ProgramResolver(&c.node, patience.Patient, pki.ID{}, list)(target).Providers()
+		got := ProgramResolver(&c.node, patience.Patient, list)(target).Providers()
 
 		if names(got.Usable) != c.usable || names(got.Standby) != c.standby {
 			t.Errorf("%s: got %q and %q on standby, want %q and %q", c.name, names(got.Usable), names(got.Standby), c.usable, c.standby)

@@ -13,9 +13,8 @@ import (
 	"sync"
 )
 
-// An Item is an open file, which may be nil, with what the next program must know about it. It is an alias of an unnamed
-// type, so that g2g serve can declare the same type without a public package.
-type Item = struct {
+// An Item is an open file, which may be nil, with what the next program must know about it.
+type Item struct {
 	Name string
 	File *os.File
 	Data []byte

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -20,7 +21,7 @@ import (
 func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
 	// Create two identical data directories.
 	separateDir := t.TempDir()
-	testutil.Must(node.Found(separateDir, node.DefaultConfig(), "test", node.ServerMode, node.ClientMode))
+	testutil.Must(host.Found(separateDir, node.DefaultConfig(), "test", node.ServerMode, node.ClientMode))
 	mergedDir := t.TempDir()
 	for _, e := range testutil.Must(os.ReadDir(separateDir)) {
 		content := testutil.Must(os.ReadFile(filepath.Join(separateDir, e.Name())))

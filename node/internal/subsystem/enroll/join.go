@@ -370,7 +370,7 @@ func (e *Enroller) joinerContact(genesis pki.Genesis, mode pki.Mode, listeners m
 	now, cfg := time.Now(), e.Settings()
 	c := view.Contact{
 		Name: cfg.Name, Mode: mode, Sequence: uint64(max(1, now.UnixMilli())), NotAfter: now.Add(JoinTimeout).Unix(),
-		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Services: cfg.Services,
+		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Services: cfg.Seeds,
 		Features: view.Features,
 	}
 	if listeners.Gossip != nil {

@@ -51,8 +51,7 @@ var (
 	errRestarting = nodeerr.Also(errors.New("the node is already restarting"), nodeerr.ErrBusy)
 )
 
-// A Program is the process around a node that can restart. The Options.Reloader of g2g serve implements it. It uses only
-// types that need no import, so that the restart adds nothing to the public API.
+// A Program is the process around a node that can restart.
 type Program interface {
 	// Inherited returns what the previous node of the process has handed over, which the caller then owns.
 	Inherited() []handover.Item

@@ -19,15 +19,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// DialOptions returns the options for a program's connections to the providers that list allows. If peer is set,
-// the connections are to that peer alone.
-func (s *Services) DialOptions(peer pki.ID, list config.AllowList) ([]grpc.DialOption, error) {
+// DialOptions returns the options for a program's connections to the providers that list allows.
+func (s *Services) DialOptions(list config.AllowList) ([]grpc.DialOption, error) {
 	if err := membership.CheckList(list); err != nil {
 		return nil, err
 	}
 
 	caller := s.programCaller()
-	options, err := s.dialOptions(upstream.ProgramResolver(network{s}, caller, peer, list), caller, allow.Of(list).Check)
+	options, err := s.dialOptions(upstream.ProgramResolver(network{s}, caller, list), caller, allow.Of(list).Check)
 	if err != nil {
 		return nil, err
 	}

@@ -66,8 +66,9 @@ func (s *Services) channel(id pki.ID, known []string, patient bool) redialer {
 }
 
 // DialContext connects the program to PEER:SERVICE. The connection outlives ctx.
-func (s *Services) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+func (s *Services) DialContext(ctx context.Context, network, address string, show proxy.AddrFunc) (net.Conn, error) {
 	to, err := s.target(ctx, network, address)
+	to.Show = show
 	if err == nil {
 		var t *proxy.Tunnel
 		if t, err = s.connect(ctx, to); err == nil {

@@ -23,7 +23,7 @@ import (
 var errClientMode = fmt.Errorf("%w: this node has joined in client mode; it needs a server token to accept connections", nodeerr.ErrNoPort)
 
 // ListenFor advertises a TCP service of the program, and returns its listener.
-func (s *Services) ListenFor(service string, list config.AllowList) (net.Listener, error) {
+func (s *Services) ListenFor(service string, list config.AllowList, show proxy.AddrFunc) (net.Listener, error) {
 	addr := proxy.Addr{ID: s.Self.ID(), Service: proxy.ServiceName(strings.TrimPrefix(service, ":"))}
 	selector, err := pki.ParseSelector(addr.Service)
 	if err == nil && selector.Service != addr.Service {
@@ -34,7 +34,7 @@ func (s *Services) ListenFor(service string, list config.AllowList) (net.Listene
 		err = nodeerr.Also(err, nodeerr.ErrInvalid)
 	} else {
 		err = s.change(func(now time.Time, machine *gossip.Machine) (err error) {
-			l, err = s.addListener(now, machine, addr, list)
+			l, err = s.addListener(now, machine, addr, list, show)
 			return err
 		})
 	}
@@ -54,7 +54,9 @@ func (s *Services) change(op driver.Operation) (err error) {
 
 // addListener creates a listener, advertises its service and routes calls to it. If it fails, nothing has changed.
 // It must be run by change.
-func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr proxy.Addr, list config.AllowList) (*proxy.Listener, error) {
+func (s *Services) addListener(
+	now time.Time, machine *gossip.Machine, addr proxy.Addr, list config.AllowList, show proxy.AddrFunc,
+) (*proxy.Listener, error) {
 	routes, member := s.Settings().Routes, s.Self.Member()
 	switch {
 	case s.Life.StopRequested.Reached():
@@ -65,7 +67,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 		return nil, nodeerr.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
 	}
 
-	l := proxy.NewListener(s.Life.Context(), addr, s.Self, func() { s.removeListener(addr.Service) })
+	l := proxy.NewListener(s.Life.Context(), addr, show, s.Self, func() { s.removeListener(addr.Service) })
 	s.listeners[addr.Service] = l
 	err := CheckRoutes(routes, s.Own())
 	if err == nil {

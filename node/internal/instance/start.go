@@ -1,4 +1,4 @@
-package node
+package instance
 
 import (
 	"context"
@@ -9,25 +9,19 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/preflight"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// Start opens the data directory dir and runs a node in the background. It returns once the node is
-// a member of a network and has opened its ports:
-//
-//   - If dir already belongs to a network, the node resumes its membership.
-//   - Otherwise, if opt.Token is set, the node joins with that token. While no member is reachable,
-//     it warns and retries until ctx is done or the token has expired.
-//   - Otherwise, if opt.Found is set, the node creates a network with that name.
-//   - Otherwise, Start fails with [ErrNoNetwork], unless opt.Unjoined is set.
-//
-// Start does not apply g2g.toml (see [config.Load]). It returns [ErrInvalid] if that would replace a restriction in the
-// file, such as a listen address, with its default. It succeeds on an evicted node (see [Node.Membership]).
-// The context applies only to startup. Call [Node.Close] to stop the node, and use [Node.Done] to
-// detect that it has stopped on its own.
-func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, error) {
+// Start opens the data directory dir and runs a node in the background, as node.Start describes.
+func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*Instance, error) {
 	if opt.Token != "" && opt.Found != "" {
-		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", ErrInvalid)
+		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", nodeerr.ErrInvalid)
 	}
 	if opt.Log == nil {
 		opt.alerts = slog.Default()
@@ -39,11 +33,11 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	}
 	if restrictions := lists.Filter(ignored, preflight.IsRestriction); len(restrictions) > 0 {
 		return nil, fmt.Errorf("start node: %w: %s restricts %s, but the Config has the default; read the file with config.Load, or remove the settings",
-			ErrInvalid, config.FileName, strings.Join(restrictions, ", "))
+			nodeerr.ErrInvalid, config.FileName, strings.Join(restrictions, ", "))
 	}
 
 	if opt.Found != "" {
-		if _, err := Found(dir, cfg, opt.Found); err != nil && !errors.Is(err, ErrHasNetwork) {
+		if _, err := Found(dir, cfg, opt.Found, nil); err != nil && !errors.Is(err, nodeerr.ErrHasNetwork) {
 			return nil, fmt.Errorf("start node: %w", err)
 		}
 	}
@@ -70,9 +64,29 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	return n, nil
 }
 
+// Found creates a network, and writes the files of its first node to dir. It issues a token for each of tokenModes.
+func Found(dir string, cfg config.Config, network string, tokenModes []pki.Mode) (report.Founded, error) {
+	if err := cfg.Validate(); err != nil {
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	if err := store.Create(dir); err != nil {
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	d, err := store.Open(dir)
+	if err != nil {
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+
+	founded, err := enroll.Found(d, cfg, network, dialer.PlannedAddresses(cfg), tokenModes)
+	if err := errors.Join(err, d.Close()); err != nil {
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	return founded, nil
+}
+
 // ignoredSettings returns the settings in g2g.toml that the program has neither loaded nor overridden. It skips the
 // setting "name", because its default changes with the host. It returns nothing if the file cannot be read.
-func ignoredSettings(dir string, cfg Config) (ignored []string) {
+func ignoredSettings(dir string, cfg config.Config) (ignored []string) {
 	file, err := config.Load(dir, func(string) string { return "" }, nil)
 	if err != nil {
 		return nil
@@ -90,29 +104,29 @@ func ignoredSettings(dir string, cfg Config) (ignored []string) {
 }
 
 // setUp calls Options.Setup, if it is set, and turns a panic into an error.
-func (n *Node) setUp() (err error) {
+func (n *Instance) setUp() (err error) {
 	if n.opt.Setup == nil {
 		return nil
 	}
-	defer n.panics.Catch("Options.Setup", &err)
+	defer n.Panics.Catch("Options.Setup", &err)
 	return n.opt.Setup(n)
 }
 
 // enter waits until the node runs, and then applies Options.Token. Without a token, it fails if the node is not a member,
 // unless Options.Unjoined is set.
-func (n *Node) enter(ctx context.Context) error {
+func (n *Instance) enter(ctx context.Context) error {
 	select {
-	case <-n.life.Ready:
-	case <-n.life.Done:
-		return ErrStopped
+	case <-n.Life.Ready:
+	case <-n.Life.Done:
+		return nodeerr.ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	switch m := n.self.Member(); {
+	switch m := n.Self.Member(); {
 	case n.opt.Token != "":
-		return n.enroller.UseToken(ctx, n.opt.Token, n.opt.At)
+		return n.Enroller.UseToken(ctx, n.opt.Token, n.opt.At)
 	case m == nil && !n.opt.Unjoined:
-		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", ErrNoNetwork)
+		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", nodeerr.ErrNoNetwork)
 	case m != nil && n.opt.Found != "" && n.opt.Found != m.Genesis.Name:
 		n.opt.alerts.Warn("ignoring Options.Found because the data directory belongs to another network", "network", m.Genesis.Name)
 	}

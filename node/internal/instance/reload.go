@@ -1,4 +1,4 @@
-package node
+package instance
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
@@ -19,42 +20,40 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Reload applies the settings in cfg that can change at run time (see the Live field of
-// [config.Key]). Changing any other setting requires a restart. If Reload returns an error, the
-// configuration is unchanged.
-func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
+// Reload applies the live settings in cfg, or changes nothing if it fails.
+func (n *Instance) Reload(ctx context.Context, cfg config.Config) error {
 	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
 
-	previousTags := n.cfg.Load().Tags
+	previousTags := n.Settings().Tags
 	var err error
-	if !n.life.BeforeRun(func() { err = n.configure(time.Now(), nil, cfg, false) }) {
-		err = driver.Try(ctx, n.loop.Do, func(now time.Time, m *gossip.Machine) error { return n.configure(now, m, cfg, true) })
+	if !n.Life.BeforeRun(func() { err = n.configure(time.Now(), nil, cfg, false) }) {
+		err = driver.Try(ctx, n.Loop.Do, func(now time.Time, m *gossip.Machine) error { return n.configure(now, m, cfg, true) })
 	}
 	if err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
-	n.tags.Reconfigured(previousTags)
+	n.Tags.Reconfigured(previousTags)
 	return nil
 }
 
 // configure applies the live settings of cfg, or changes nothing if it fails. It runs in the event loop if running is
 // true. Otherwise, the node has not started yet, and machine is nil.
-func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
-	next := n.cfg.Load().WithLive(cfg) // validated again below, because new live settings may conflict with the old ones
+func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
+	next := n.Settings().WithLive(cfg) // validated again below, because new live settings may conflict with the old ones
 	err := cmp.Or(
 		next.Validate(),
-		services.CheckListsKept(n.cfg.Load(), &next),
-		services.CheckRoutes(next.Routes, n.services.Own()),
+		services.CheckListsKept(n.Settings(), &next),
+		services.CheckRoutes(next.Routes, n.Services.Own()),
 		services.CheckMemberAddresses(next.Routes, n.opt.customDial),
-		sockfile.CheckBackends(n.dir.Path(), next.Routes...),
+		sockfile.CheckBackends(n.Dir.Path(), next.Routes...),
 	)
 	if err != nil {
 		return err
 	}
-	if running && n.life.StopRequested.Reached() {
-		return ErrStopped
+	if running && n.Life.StopRequested.Reached() {
+		return nodeerr.ErrStopped
 	}
 
 	var forwards []config.Passage // a node that is not running yet opens its ports when it runs
@@ -63,7 +62,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	}
 
 	// The two steps that can fail come before the configuration is swapped. Prepare is first, because Cancel can undo it.
-	forwardChange, err := n.services.Forwards.Prepare(forwards)
+	forwardChange, err := n.Services.Forwards.Prepare(forwards)
 	if err != nil {
 		return err
 	}
@@ -72,63 +71,63 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		return err
 	}
 
-	n.replicator.SetRate(next.Data.Rate)
-	n.dir.Samples().SetCapacity(next.Data.Capacity)
+	n.Replicator.SetRate(next.Data.Rate)
+	n.Dir.Samples().SetCapacity(next.Data.Capacity)
 	old := n.cfg.Swap(&next)
 	directEnabled := next.Relay.Direct && !old.Relay.Direct
 	if old.Outbound != next.Outbound || directEnabled {
 		// Reconnect, so that the change takes effect and a wrong proxy is reported now, not at the next restart.
-		n.dialer.RedialAll()
+		n.Dialer.RedialAll()
 	}
 
-	n.relays.Reload(now)
-	n.evictor.ListsChanged()
-	n.services.SetMemory(next.Proxy)
+	n.Relays.Reload(now)
+	n.Evictor.ListsChanged()
+	n.Services.SetMemory(next.Proxy)
 	forwardChange.Commit(next.Stop.Timeout)
 
-	if m := n.self.Member(); m != nil && m.Listening() {
-		n.services.ApplyRoutes(next.Routes, next.Stop.Timeout)
+	if m := n.Self.Member(); m != nil && m.Listening() {
+		n.Services.ApplyRoutes(next.Routes, next.Stop.Timeout)
 		if len(next.Routes) > 0 {
-			n.ports.EnableRoutes(n.services.Routes)
+			n.ports.EnableRoutes(n.Services.Routes)
 		}
-		n.services.AdvertiseHealth(now, machine)
+		n.Services.AdvertiseHealth(now, machine)
 	}
 	return nil
 }
 
 // advertise updates the node's member record after a subsystem has changed its part of it.
-func (n *Node) advertise(now time.Time, machine *gossip.Machine) error {
-	return n.configureMachine(now, machine, *n.cfg.Load())
+func (n *Instance) advertise(now time.Time, machine *gossip.Machine) error {
+	return n.configureMachine(now, machine, *n.Settings())
 }
 
 // configureMachine passes cfg to the machine, and the resulting advertised addresses to the dialer. It does nothing if the
 // node is not a member yet.
-func (n *Node) configureMachine(now time.Time, machine *gossip.Machine, cfg config.Config) error {
-	m := n.self.Member()
+func (n *Instance) configureMachine(now time.Time, machine *gossip.Machine, cfg config.Config) error {
+	m := n.Self.Member()
 	if machine == nil || m == nil {
 		return nil
 	}
-	s := n.settings(m, cfg)
+	s := n.machineSettings(m, cfg)
 	if err := machine.Configure(now, s); err != nil {
 		return err
 	}
-	n.dialer.SetAdvertised(&cfg, m, s.Addresses)
+	n.Dialer.SetAdvertised(&cfg, m, s.Addresses)
 	return nil
 }
 
-// settings returns the machine's settings: those from cfg, and what the subsystems advertise.
-func (n *Node) settings(m *membership.Member, cfg config.Config) gossip.Settings {
+// machineSettings returns the machine's settings: those from cfg, and what the subsystems advertise.
+func (n *Instance) machineSettings(m *membership.Member, cfg config.Config) gossip.Settings {
 	s := gossip.Settings{
-		Name: cfg.Name, Services: cfg.Services, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
+		Name: cfg.Name, Services: cfg.Seeds, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
-		Gives:    n.replicator.Offers(cfg), Tags: pki.TagList(n.tags.With(cfg.Tags)),
-		Shares: n.replicator.Shares(cfg), Capacity: replication.DeclaredCapacity(cfg),
+		Gives:    n.Replicator.Offers(cfg), Tags: pki.TagList(n.Tags.With(cfg.Tags)),
+		Shares: n.Replicator.Shares(cfg), Capacity: replication.DeclaredCapacity(cfg),
 		Relay: relaying.Settings(cfg.Relay),
 	}
 	if m.Listening() {
-		s.Addresses = n.dialer.RecordAddresses(&cfg, m)
-		s.Offers = n.services.Offers(cfg.Routes)
+		s.Addresses = n.Dialer.RecordAddresses(&cfg, m)
+		s.Offers = n.Services.Offers(cfg.Routes)
 		s.Serves = view.Available(s.Offers)
 	}
 	return s

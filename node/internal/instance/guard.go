@@ -1,13 +1,13 @@
-package node
+package instance
 
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/netip"
 
 	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -46,9 +46,6 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 		}
 	}
 
-	if o.Random != nil {
-		o.Random = random{o.Random, caught}
-	}
 	if stalled := o.Stalled; stalled != nil {
 		o.Stalled = func() (yes bool) {
 			var err error // a panic does not stall the node
@@ -80,7 +77,7 @@ func (o Options) collect(caught *panics.Recoverer) (s transport.Services, err er
 
 // items recovers from panics in a program's Items.
 type items struct {
-	Items
+	report.Items
 	caught *panics.Recoverer
 }
 
@@ -103,17 +100,6 @@ func (i items) Accepted(to pki.ID, given [][]byte) {
 	var err error // discarded, because the peer has already stored the items
 	defer i.caught.Catch("Items.Accepted", &err)
 	i.Items.Accepted(to, given)
-}
-
-// random recovers from panics in a program's source of randomness.
-type random struct {
-	io.Reader
-	caught *panics.Recoverer
-}
-
-func (r random) Read(b []byte) (n int, err error) {
-	defer r.caught.Catch("Options.Random", &err)
-	return r.Reader.Read(b)
 }
 
 // listener recovers from panics in a program's listener.

@@ -1,4 +1,4 @@
-package node
+package instance
 
 import (
 	"context"
@@ -19,9 +19,9 @@ const minHandOverTime = time.Second
 // records what it cuts or keeps in n.losses. It stops the forwards last, because the handler of a member's call may
 // use them. It returns an error if the timeout may cut off data on a connection that the program had already closed, since
 // the program has no other way to learn of that loss.
-func (n *Node) drain() error {
-	calls := n.services.Calls
-	timeout := n.cfg.Load().Stop.Timeout
+func (n *Instance) drain() error {
+	calls := n.Services.Calls
+	timeout := n.Settings().Stop.Timeout
 	// The forwards accept new calls until lingerDeadline at most, so the last call has a tenth of the timeout to finish.
 	lingerDeadline := time.Now().Add(timeout - timeout/10)
 
@@ -40,21 +40,21 @@ func (n *Node) drain() error {
 	handover.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), max(timeout, minHandOverTime))
 		defer cancel()
-		kept := n.replicator.HandOver(ctx)
+		kept := n.Replicator.HandOver(ctx)
 		lost.LastCopies = kept.LastCopies
 		lost.Unreplicated = kept.Unreplicated
 		lost.Unshared = kept.Unshared
 	})
-	if n.relays.IsOnlyRelay(ctx) { // this node too reaches such an edge only through its own port
+	if n.Relays.IsOnlyRelay(ctx) { // this node too reaches such an edge only through its own port
 		handover.Wait()
 	}
 
 	lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
-	n.replicator.Close(ctx)
+	n.Replicator.Close(ctx)
 	ports.Linger(lingerDeadline, calls.LocalUse)
-	ports.Drain(ctx, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+	ports.Drain(ctx, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 	handover.Wait()
-	lost.Relayed = n.relays.Hub.Stats().Programs
+	lost.Relayed = n.Relays.Hub.Stats().Programs
 	calls.AbandonPaused()
 	abandoned := calls.Abandoned()
 	lost.Absent = abandoned.Calls - abandonedBefore.Calls
@@ -73,66 +73,66 @@ func (n *Node) drain() error {
 
 // pause is like drain for a node that restarts. It keeps the ports and the paused tunnels for the next program, and waits
 // only briefly for other calls, because new connections wait meanwhile. The forwards come last here too.
-func (n *Node) pause() {
-	calls, sockets := n.services.Calls, n.opt.inherited.Sockets
+func (n *Instance) pause() {
+	calls, sockets := n.Services.Calls, n.opt.inherited.Sockets
 	abandonedBefore := calls.Abandoned()
-	lost := inflight.Losses{Timeout: n.cfg.Load().Stop.Timeout}
+	lost := inflight.Losses{Timeout: n.Settings().Stop.Timeout}
 
-	n.relays.HoldCallers()
+	n.Relays.HoldCallers()
 	n.ports.HandOver()
 	time.Sleep(restart.AcceptedTime)
 	began := time.Now()
-	n.restarter.KeepPaths(n.relays.Suspend())
+	n.restarter.KeepPaths(n.Relays.Suspend())
 	inbound, cancel := n.restarter.Pause(inflight.Server, restart.PauseTime)
 	defer cancel()
 	lost.Calls, lost.Unconfirmed = n.drainInbound(inbound)
-	n.replicator.Close(inbound)
+	n.Replicator.Close(inbound)
 
 	// Peers declare a node dead after twice PauseTime, so the forwards get only a little extra time.
-	n.services.Forwards.HandOverPorts()
+	n.Services.Forwards.HandOverPorts()
 	time.Sleep(restart.AcceptedTime)
-	if m := n.self.Member(); m != nil {
+	if m := n.Self.Member(); m != nil {
 		m.Registry.AnnounceRestart()
 	}
 	outbound, cancel := n.restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
 	defer cancel()
-	ports.Drain(outbound, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+	ports.Drain(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
-	n.services.Routes.HandOverBackends(sockets)
+	n.Services.Routes.HandOverBackends(sockets)
 	lost.Calls += sockets.Unkept()
 	lost.Paused = sockets.KeptConns()
-	lost.Relayed = n.relays.Hub.Stats().Programs
+	lost.Relayed = n.Relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls
 	n.losses = lost
 	if lost.Calls+lost.Unconfirmed > 0 {
-		n.log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)
+		n.Log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)
 	}
 	n.logLostPaths()
 }
 
 // drainInbound closes the node's ports, and waits for the calls that it serves or relays until ctx ends. It returns the
 // result of [inflight.Tracker.CutInbound] for the rest.
-func (n *Node) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed int) {
-	m := n.self.Member()
+func (n *Instance) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed int) {
+	m := n.Self.Member()
 	if m == nil {
 		return 0, 0
 	}
 	m.Registry.EndHolds()
-	n.loop.Go(func() { n.self.KeepReviewing(ctx) })
+	n.Loop.Go(func() { n.Self.KeepReviewing(ctx) })
 	if !m.Listening() {
 		return 0, 0
 	}
 
-	calls := n.services.Calls
+	calls := n.Services.Calls
 	unconfirmed := func() int {
 		conns, _ := calls.Undelivered()
 		return conns
 	}
 	cut := sync.OnceFunc(func() { cutCalls, cutUnconfirmed = calls.CutInbound() })
 
-	n.services.Routes.Drain()
+	n.Services.Routes.Drain()
 	var relayDrain sync.WaitGroup
-	relayDrain.Go(func() { n.relays.Drain(ctx) })
+	relayDrain.Go(func() { n.Relays.Drain(ctx) })
 	n.ports.Drain(ctx, func() int { return calls.Running(inflight.Server) + unconfirmed() }, cut)
 
 	// An unconfirmed connection can outlive its server.
@@ -143,24 +143,24 @@ func (n *Node) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed int) 
 }
 
 // logTimeout logs what stop.timeout has cut.
-func (n *Node) logTimeout() {
+func (n *Instance) logTimeout() {
 	lost := n.losses
 	if lost.Calls > 0 {
-		n.log.Warn("stop.timeout passed, so the open calls and connections were cut", "calls", lost.Calls, "timeout", lost.Timeout,
+		n.Log.Warn("stop.timeout passed, so the open calls and connections were cut", "calls", lost.Calls, "timeout", lost.Timeout,
 			"advice", "raise it for long calls; g2g restart keeps TCP connections")
 	}
 	if lost.Unconfirmed > 0 {
-		n.log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", lost.Unconfirmed)
+		n.Log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", lost.Unconfirmed)
 	}
 }
 
 // logLostPaths logs the other losses of a stop.
-func (n *Node) logLostPaths() {
+func (n *Instance) logLostPaths() {
 	lost := n.losses
 	if lost.Absent > 0 {
-		n.log.Warn("ended the sessions that were waiting for their callers to return", "sessions", lost.Absent)
+		n.Log.Warn("ended the sessions that were waiting for their callers to return", "sessions", lost.Absent)
 	}
 	if lost.Relayed > 0 {
-		n.log.Warn("closed the relayed connections of other members, with any calls on them", "connections", lost.Relayed)
+		n.Log.Warn("closed the relayed connections of other members, with any calls on them", "connections", lost.Relayed)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package instance
 
 import (
 	"context"
@@ -8,33 +8,33 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/base/linked"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Picture serves the g2g command and package monitor. It returns a snapshot of the node's state.
-// Programs use [Node.Info] and [Node.Peers].
-func (n *Node) Picture(ctx context.Context) (Picture, error) {
-	p := Picture{
-		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Release: ownRelease(), Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
-		Leaving: n.life.StopRequested.Reached(), Tags: n.tags.List(),
+// Picture returns a snapshot of the node's state.
+func (n *Instance) Picture(ctx context.Context) (report.Picture, error) {
+	p := report.Picture{
+		ID: n.Self.ID(), Name: n.Settings().Name, Version: n.opt.Version, Release: n.opt.Release, Started: n.started, Now: time.Now(), AdminAddress: n.AdminPath(),
+		Leaving: n.Life.StopRequested.Reached(), Tags: n.Tags.List(),
 	}
 
-	n.replicator.Describe(&p)
-	n.heartbeat.Describe(&p)
-	n.services.Describe(&p)
-	p.DiskDelay = n.loop.DiskDelay(p.Now)
-	if err := n.loop.DiskErr(); err != nil {
+	n.Replicator.Describe(&p)
+	n.Heartbeat.Describe(&p)
+	n.Services.Describe(&p)
+	p.DiskDelay = n.Loop.DiskDelay(p.Now)
+	if err := n.Loop.DiskErr(); err != nil {
 		p.DiskError = err.Error()
 	}
 
-	m, err := n.self.Require()
-	if errors.Is(err, ErrNoNetwork) {
+	m, err := n.Self.Require()
+	if errors.Is(err, nodeerr.ErrNoNetwork) {
 		return p, nil // a node that has not joined has no gossip state to add
 	}
 	if err != nil {
-		return Picture{}, fmt.Errorf("read node state: %w", err)
+		return report.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Genesis = m.Genesis
@@ -42,43 +42,58 @@ func (n *Node) Picture(ctx context.Context) (Picture, error) {
 	p.GossipAddress = m.GossipAddress
 	p.RegisterAddress = m.RegisterAddress
 
-	s, err := n.self.Snapshot(ctx)
+	s, err := n.Self.Snapshot(ctx)
 	if err != nil {
-		return Picture{}, fmt.Errorf("read node state: %w", err)
+		return report.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Gossip = &s
-	p.Leaf = n.self.Leaf().Claims
+	p.Leaf = n.Self.Leaf().Claims
 	p.Leaves = map[pki.ID]pki.LeafClaims{}
-	n.dialer.Describe(&p)
-	n.relays.Describe(m, &p)
+	n.Dialer.Describe(&p)
+	n.Relays.Describe(m, &p)
 	for _, peer := range s.Peers {
 		if leaf, ok := m.Registry.Leaf(peer.ID); ok {
 			p.Leaves[peer.ID] = leaf
 		}
 	}
-
-	// Package monitor sets this value to have the backends of the routes tested now.
-	if ctx.Value(linked.ConfirmBackends{}) != nil {
-		p.Routes = n.services.ConfirmBackends(ctx)
-	}
 	return p, nil
 }
 
-// Counters serves the g2g command and package monitor. It returns cumulative counts of the node's
-// activity, such as events, handshakes and bytes sent, in a stable order.
-func (n *Node) Counters() []admin.Counter {
-	work := n.loop.Counts()
+// MarkMonitored records that the program serves the node's metrics.
+func (n *Instance) MarkMonitored() { n.monitored.Store(true) }
+
+// warnUnlessMonitored warns if Config.Monitor.Listen is set, but nothing serves the metrics once the node has settled. It
+// waits, because a program can create its handler only after the node has started.
+func (n *Instance) warnUnlessMonitored() {
+	address := n.Settings().Monitor.Listen
+	if address == "" {
+		return
+	}
+
+	select {
+	case <-n.Life.Settled:
+	case <-n.Life.Stopping:
+		return
+	}
+	if !n.monitored.Load() {
+		n.opt.alerts.Warn("ignoring Config.Monitor.Listen; serve monitor.Handler from package node/monitor on that address", "address", address)
+	}
+}
+
+// Counters returns cumulative counts of the node's activity, such as events, handshakes and bytes sent, in a stable order.
+func (n *Instance) Counters() []admin.Counter {
+	work := n.Loop.Counts()
 	out := []admin.Counter{
 		{Name: "loop_timers", Value: work.Timers},
 		{Name: "loop_jobs", Value: work.Jobs},
 		{Name: "saves", Value: work.Saves},
 	}
 	for _, kind := range gossip.Kinds() {
-		out = append(out, admin.Counter{Name: admin.EventCounter + string(kind), Value: n.events.Count(kind)})
+		out = append(out, admin.Counter{Name: admin.EventCounter + string(kind), Value: n.Events.Count(kind)})
 	}
 
-	m := n.self.Member()
+	m := n.Self.Member()
 	if m == nil {
 		return out
 	}

@@ -1,4 +1,4 @@
-package node
+package instance
 
 import (
 	"context"
@@ -22,10 +22,10 @@ import (
 )
 
 // startIfMember starts the membership if the data directory belongs to a network.
-func (n *Node) startIfMember() error {
-	genesis, chain, isMember, err := n.dir.Membership()
-	if err == nil && !isMember && store.FindLosses(n.dir.Path()).WasMember {
-		n.log.Warn("check the data directory", "detail", store.StateFile+" was lost; restore a backup, or join again")
+func (n *Instance) startIfMember() error {
+	genesis, chain, isMember, err := n.Dir.Membership()
+	if err == nil && !isMember && store.FindLosses(n.Dir.Path()).WasMember {
+		n.Log.Warn("check the data directory", "detail", store.StateFile+" was lost; restore a backup, or join again")
 	}
 	if err != nil || !isMember {
 		return err
@@ -46,14 +46,14 @@ func (n *Node) startIfMember() error {
 }
 
 // becomeMember implements [enroll.Config.BecomeMember].
-func (n *Node) becomeMember(
+func (n *Instance) becomeMember(
 	ctx context.Context, genesis pki.Genesis, chain pki.Chain, listeners membership.Listeners, started driver.Func,
 ) error {
 	saved, err := n.loadState(genesis)
 	if err != nil {
 		return err
 	}
-	return driver.Try(context.WithoutCancel(ctx), n.loop.Do, func(now time.Time, _ *gossip.Machine) error {
+	return driver.Try(context.WithoutCancel(ctx), n.Loop.Do, func(now time.Time, _ *gossip.Machine) error {
 		machine, err := n.startMember(genesis, chain, saved, listeners)
 		if err == nil {
 			started(now, machine)
@@ -63,30 +63,30 @@ func (n *Node) becomeMember(
 }
 
 // loadState reads the machine's state from disk. The event loop must not call it.
-func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
-	saved, err := n.dir.Load()
+func (n *Instance) loadState(genesis pki.Genesis) (gossip.Saved, error) {
+	saved, err := n.Dir.Load()
 	if err != nil {
 		return saved, err
 	}
-	saved.Seeds = n.dir.Seeds(genesis.Network())
-	saved.Tables = n.dir.Tables(genesis, func(err error) { n.log.Warn("check the data directory", "detail", err) })
-	if saved.Admissions, err = n.dir.Admissions(genesis); err != nil {
-		n.log.Warn("failed to load the record of admissions", "error", err)
+	saved.Seeds = n.Dir.Seeds(genesis.Network())
+	saved.Tables = n.Dir.Tables(genesis, func(err error) { n.Log.Warn("check the data directory", "detail", err) })
+	if saved.Admissions, err = n.Dir.Admissions(genesis); err != nil {
+		n.Log.Warn("failed to load the record of admissions", "error", err)
 	}
 	return saved, nil
 }
 
 // startMember creates the machine, starts saving its counters and opens the ports. If it fails,
 // the node is not a member. It runs in the event loop, or before the loop starts.
-func (n *Node) startMember(
+func (n *Instance) startMember(
 	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, listeners membership.Listeners,
 ) (*gossip.Machine, error) {
 	m := membership.NewMember(genesis, chain, saved.Reserve, listeners)
 	now := time.Now()
-	m.Registry.RolesOf = n.self.CurrentRoles
-	m.Registry.Direct = &n.relays.Direct
-	if !n.opt.noResume {
-		m.Registry.Resumer = n.services.Resumer()
+	m.Registry.RolesOf = n.Self.CurrentRoles
+	m.Registry.Direct = &n.Relays.Direct
+	if !n.opt.NoResume {
+		m.Registry.Resumer = n.Services.Resumer()
 	}
 
 	n.opt.inherited.Restore(&saved, m.Gate)
@@ -98,102 +98,103 @@ func (n *Node) startMember(
 		machine.Withdraw()
 	}
 
-	issueCertificate := func() error { return n.certs.Issue(now, genesis, chain, machine.Epoch()) }
-	err = n.loop.Attach(machine, genesis.Network(), issueCertificate)
+	issueCertificate := func() error { return n.Certs.Issue(now, genesis, chain, machine.Epoch()) }
+	err = n.Loop.Attach(machine, genesis.Network(), issueCertificate)
 	if err != nil {
 		return nil, err
 	}
 
 	m.Pool = transport.NewPool(transport.PoolConfig{
-		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
-		Watch: attempt.StatsHandler{}, Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
-		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
+		Source: n.Self, Registry: m.Registry, Dial: n.Dialer.Dial, DialTimesOut: true, Hub: &n.Relays.Hub,
+		Watch: attempt.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(), Grants: n.Self.OwnGrants,
+		IsOwn: func(address string) bool { return slices.Contains(n.Self.Contact().Addresses, address) },
 		// This callback must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) {
-			n.loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
+			n.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
 		},
 	})
 
-	n.self.SetMember(m)
+	n.Self.SetMember(m)
 	n.serve(m, listeners)
-	n.life.MarkEntered()
+	n.Life.MarkEntered()
 
-	n.loop.Go(n.evictor.WatchListed)
+	n.Loop.Go(n.Evictor.WatchListed)
+	n.Loop.Go(n.warnUnlessMonitored)
 	if chain.Mode() == pki.Server {
-		n.loop.Go(n.replicator.Fetch)
+		n.Loop.Go(n.Replicator.Fetch)
 	}
-	if n.cfg.Load().Signature.Source == config.SourceData {
-		n.loop.Go(n.heartbeat.ScanSamples)
+	if n.Settings().Signature.Source == config.SourceData {
+		n.Loop.Go(n.Heartbeat.ScanSamples)
 	}
 	return machine, nil
 }
 
 // newMachine creates the gossip state machine from the configuration and the saved state. It also passes the addresses
 // that the machine advertises to the dialer.
-func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Saved) (*gossip.Machine, error) {
+func (n *Instance) newMachine(now time.Time, m *membership.Member, saved gossip.Saved) (*gossip.Machine, error) {
 	random, err := n.opt.newRand()
 	if err != nil {
 		return nil, err
 	}
-	cfg := n.cfg.Load()
-	settings := n.settings(m, *cfg)
-	n.dialer.SetAdvertised(cfg, m, settings.Addresses)
+	cfg := n.Settings()
+	settings := n.machineSettings(m, *cfg)
+	n.Dialer.SetAdvertised(cfg, m, settings.Addresses)
 	return gossip.New(gossip.Config{
-		Settings: settings, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(), Release: health.WithoutCommit(ownRelease()),
+		Settings: settings, Identity: n.Self.Identity, Genesis: m.Genesis, Chain: m.Chain(), Release: health.WithoutCommit(n.opt.Release),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
-		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.tableLimit,
+		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.TableLimit,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
-			return wire.SealSummary(n.self.Identity, m.Genesis.Network(), s)
+			return wire.SealSummary(n.Self.Identity, m.Genesis.Network(), s)
 		},
 		Seal: func(c view.Contact) (*view.Contact, error) {
-			return wire.SealContact(n.self.Identity, m.Genesis.Network(), c)
+			return wire.SealContact(n.Self.Identity, m.Genesis.Network(), c)
 		},
 	}, now, saved)
 }
 
 // serve starts the servers on the gossip port and the registration port. A client-mode member has neither port, so serve
 // only warns about its services and fails its listeners.
-func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
-	cfg := n.cfg.Load()
+func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
+	cfg := n.Settings()
 	if !m.Listening() {
-		if offers := n.services.Offers(cfg.Routes); len(offers) > 0 {
+		if offers := n.Services.Offers(cfg.Routes); len(offers) > 0 {
 			n.opt.alerts.Warn("gRPC services and routes are not served in client mode", "services", view.Available(offers))
 		}
-		n.services.FailListeners()
+		n.Services.FailListeners()
 		return
 	}
 
-	handler := gossipHandler{n.loop, n.self, n.dialer, n.enroller}
-	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
+	handler := gossipHandler{n.Loop, n.Self, n.Dialer, n.Enroller}
+	gate := transport.NewGate(transport.GateConfig{Known: n.Self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
 	registerConfig := transport.ServerConfig{
-		Source: n.self, Registry: m.Registry, Log: n.log, MaxConnectionAge: cfg.Leaf.Life / 6,
-		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.self.OldRelease,
-		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
+		Source: n.Self, Registry: m.Registry, Log: n.Log, MaxConnectionAge: cfg.Leaf.Life / 6,
+		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.Self.OldRelease,
+		Services: n.Services.Registered, Limits: n.Services.Limits, Calls: n.Services.Calls, Rules: n.Services.Rules,
 	}
 
-	n.relays.Hub.Expect(n.opt.inherited.Edges())
-	port := transport.NewPort(listeners.Gossip, gate, &n.relays.Hub)
+	n.Relays.Hub.Expect(n.opt.inherited.Edges())
+	port := transport.NewPort(listeners.Gossip, gate, &n.Relays.Hub)
 	gossipConfig := registerConfig // a copy, because only the gossip port serves routes
-	n.relays.Port = port
-	n.relays.RegisterPort = n.dialer.TokenPort()
-	port.Source = n.self
+	n.Relays.Port = port
+	n.Relays.RegisterPort = n.Dialer.TokenPort()
+	port.Source = n.Self
 	registerListener := gate.Listen(listeners.Register)
 	if listeners.Shared {
 		registerListener = port.Share()
 	}
 
-	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
-	n.services.InheritBackends(m.Genesis)
-	if len(cfg.Routes) > 0 || n.services.HasListeners() {
-		gossipConfig.Routes = n.services.Routes
+	n.Services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
+	n.Services.InheritBackends(m.Genesis)
+	if len(cfg.Routes) > 0 || n.Services.HasListeners() {
+		gossipConfig.Routes = n.Services.Routes
 	}
 
 	n.ports.ServeGossip(port, gossipConfig, transport.GossipService{
-		ID: n.ID(), Gate: m.Gate, Registry: m.Registry,
-		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Keeper: n.replicator,
-		Relaying: n.relays.Service(), Inspectable: n.inspection,
+		ID: n.Self.ID(), Gate: m.Gate, Registry: m.Registry,
+		Handler: handler, Queries: n.Queries.Engine, Giver: n.Replicator, Keeper: n.Replicator,
+		Relaying: n.Relays.Service(), Inspectable: n.Inspection,
 	})
-	n.ports.ServeRegistration(registerListener, registerConfig, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
+	n.ports.ServeRegistration(registerListener, registerConfig, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.Enroller})
 }
 
 // A gossipHandler passes what arrives on the gossip port to the subsystem that handles it. It

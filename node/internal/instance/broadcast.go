@@ -1,0 +1,52 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Broadcast sends a named message to every member, and waits until it is on disk.
+func (n *Instance) Broadcast(ctx context.Context, name string, payload []byte) error {
+	if _, err := n.Self.Require(); err != nil {
+		return fmt.Errorf("broadcast: %w", err)
+	}
+	var refusal error
+	queued := false // whether the machine has accepted the message
+	err := n.Loop.Durably(ctx, n.Loop.Do, func(now time.Time, m *gossip.Machine) error {
+		refusal = m.Broadcast(now, name, payload)
+		queued = refusal == nil
+		return refusal
+	})
+	switch {
+	case errors.Is(refusal, broadcasts.ErrFull):
+		return nodeerr.Also(refusal, nodeerr.ErrBusy)
+	case errors.As(refusal, new(access.Refusal)):
+		return nodeerr.Also(refusal, nodeerr.ErrRefused)
+	case refusal != nil:
+		return nodeerr.Also(refusal, nodeerr.ErrInvalid)
+	case err == nil:
+		return nil
+	case queued && errors.Is(err, store.ErrNoRoom): // an accepted message is sent even if its write found the disk full
+		return nil
+	}
+	return fmt.Errorf("broadcast: %w", err)
+}
+
+// AuthorizeBroadcast returns an error unless the sender of the broadcast with the given name is still a member, and passes the list.
+func (n *Instance) AuthorizeBroadcast(sender *pki.Chain, name string, allow config.AllowList) error {
+	if err := membership.CheckList(allow); err != nil {
+		return err
+	}
+	return n.Queries.AuthorizeSender(context.Background(), sender, allow, "broadcast "+name)
+}

@@ -1,0 +1,171 @@
+// Package instance starts, wires and stops the subsystems of one node. Packages node, host, monitor and nodetest are
+// interfaces to it.
+//
+// It must not hold a feature's state or logic. Those belong in the subsystems, and the protocol's decisions in the state
+// machine in package gossip.
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/conn/outbound"
+	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/subsystem/certs"
+	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/subsystem/eviction"
+	"github.com/g2g-net/g2g/node/internal/subsystem/heartbeat"
+	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
+	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
+	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
+	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
+	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
+	"github.com/g2g-net/g2g/node/internal/subsystem/services"
+	"github.com/g2g-net/g2g/node/internal/subsystem/tags"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// A Handle is what node.Node is defined from. Its field is private, so a program cannot reach the instance, while the
+// packages of g2g convert a *node.Node to a *Handle.
+type Handle struct{ instance *Instance }
+
+// Instance returns the instance behind h.
+func (h *Handle) Instance() *Instance { return h.instance }
+
+// An Instance is one node, backed by a data directory. Its methods are safe for concurrent use, and its exported fields
+// never change.
+type Instance struct {
+	Handle *Handle // the same for every interface, so that a program sees one *node.Node
+
+	cfg       atomic.Pointer[config.Config] // Reload replaces it
+	opt       Options
+	started   time.Time
+	adminPath atomic.Pointer[string] // set once the admin socket is open
+	monitored atomic.Bool            // see MarkMonitored
+	losses    inflight.Losses        // set before Life.Stopped is reached
+
+	// What the subsystems share.
+	Dir     *store.Dir
+	Log     *slog.Logger
+	Panics  *panics.Recoverer // for the program's callbacks
+	Life    *lifecycle.Life
+	Loop    *driver.Loop
+	Self    *membership.Self
+	Events  *eventlog.Log
+	history *admin.History
+
+	// The subsystems; see wire.
+	Certs      *certs.Rotator
+	Dialer     *dialer.Dialer
+	Enroller   *enroll.Enroller
+	Evictor    *eviction.Evictor
+	Heartbeat  *heartbeat.Publisher
+	Inspection *inspection.Inspection
+	Queries    *queries.Queries
+	Relays     *relaying.Relays
+	Replicator *replication.Replicator
+	Services   *services.Services
+	Tags       *tags.Tags
+	ports      *ports.Ports
+	restarter  *restart.Restarter
+}
+
+// open opens the data directory dir, creating it and the node's identity if necessary, and locks it
+// until the node is closed or has run. It does not start the node.
+func open(dir string, cfg config.Config, opt Options) (*Instance, error) {
+	opt.inherited = restart.Inherit(opt.Program, dir, cfg)
+	n, err := newNode(dir, cfg, opt)
+	if err != nil {
+		opt.inherited.Close()
+	}
+	return n, err
+}
+
+// newNode validates the configuration, opens the data directory and wires the subsystems.
+func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
+	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
+		return nil, fmt.Errorf("open node: %w", nodeerr.Also(err, nodeerr.ErrInvalid))
+	}
+	if opt.Items != nil && cfg.Signature.Source != config.SourceApplication {
+		return nil, fmt.Errorf(`open node: %w: Options.Items would not be replicated; set Config.Signature.Source to "application", `+
+			"and call Node.PublishSummary", nodeerr.ErrInvalid)
+	}
+
+	opt, caught := opt.guarded()
+	opt.alerts = cmp.Or(opt.alerts, opt.Log)
+	opt = opt.withDefaults()
+
+	registered, err := opt.collect(caught)
+	if err == nil {
+		opt.Allow, err = services.ListsOf(registered.Names(), opt.Allow)
+		err = errors.Join(
+			err,
+			services.CheckRoutes(cfg.Routes, registered.Names()),
+			services.CheckMemberAddresses(cfg.Routes, opt.customDial),
+			sockfile.CheckBackends(dir, cfg.Routes...),
+		)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open node: %w", err)
+	}
+
+	if err := store.Create(dir); err != nil {
+		return nil, fmt.Errorf("open node: %w", err)
+	}
+	d, err := store.OpenLocked(dir, opt.inherited.Lock)
+	if err != nil {
+		return nil, fmt.Errorf("open node: %w", err)
+	}
+	identity, err := d.EnsureIdentity(opt.Random)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())
+	}
+
+	n := &Instance{
+		Dir: d, opt: opt, Log: opt.Log, Panics: caught, started: time.Now(),
+		Life: lifecycle.New(), Events: eventlog.New(opt.Log), history: admin.NewHistory(),
+	}
+	n.Handle = &Handle{n}
+
+	for _, note := range d.Notes() {
+		n.Log.Warn("check the data directory", "detail", note)
+	}
+	if warning := store.SyncWarning(d.Path()); warning != "" {
+		n.Log.Warn("check the data directory", "detail", warning)
+	}
+
+	n.cfg.Store(&cfg)
+	if err := n.wire(identity, registered); err != nil {
+		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())
+	}
+	if !opt.JoinOnly { // g2g join lacks the flags of g2g serve, so stored tags would yield to the wrong configuration
+		n.Tags.Load()
+	}
+	return n, nil
+}
+
+// Settings returns the settings in effect. Callers must not modify them.
+func (n *Instance) Settings() *config.Config { return n.cfg.Load() }
+
+// AdminPath returns the path of the admin socket, or "" if that is not open.
+func (n *Instance) AdminPath() string {
+	if path := n.adminPath.Load(); path != nil {
+		return *path
+	}
+	return ""
+}

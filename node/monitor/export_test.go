@@ -1,0 +1,7 @@
+package monitor
+
+// These take a simulated node.
+var (
+	HandlerOf   = handler
+	CollectorOf = collectorOf
+)
