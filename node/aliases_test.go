@@ -16,7 +16,7 @@ import (
 // It must also name the target's exported fields.
 func TestAliasDocs(t *testing.T) {
 	targets := map[string]any{
-		"Config": new(Config), "ID": new(ID), "Mode": new(Mode), "Query": new(Query), "AllowList": new(AllowList), "Place": new(Place),
+		"Config": new(Config), "ID": new(ID), "Mode": new(Mode), "Query": new(Query), "AllowList": new(AllowList),
 	}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)

@@ -58,7 +58,7 @@ func CallerFrom(ctx context.Context) (Caller, bool) {
 	return Caller{ID: m.ID, Mode: m.Mode(), Roles: transport.RolesFrom(ctx)}, true
 }
 
-// A Peer describes another member from this node's point of view.
+// A Peer describes a member from this node's point of view.
 type Peer struct {
 	ID        pki.ID
 	Name      string // chosen by the peer; not necessarily unique
@@ -66,7 +66,12 @@ type Peer struct {
 	State     string        // StateAlive, StateLate, StateDead, StateLeft or StateEvicted
 	Addresses []string      // addresses of its gossip port; empty in client mode
 	Latency   time.Duration // estimated RTT; zero if not measured
+	Group     string        // its latency group, where "A" is the nearest; empty if not measured
 	Age       time.Duration // age of the latest heartbeat received from the peer
+
+	// Run differs after each start of the member, even if nobody saw it stop. A member with a new Run has lost whatever
+	// it held in memory. Compare it only for equality. That of a client-mode member can also change while it runs.
+	Run uint64
 
 	// Distance is the divergence between the peer's data signature and this node's, from 0 to 1. It
 	// is valid only if Comparable is true, which it is not for a running peer that is not active.
@@ -110,7 +115,7 @@ func (n *Node) snapshot(ctx context.Context) (gossip.Snapshot, error) {
 func peerOf(p gossip.Peer) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
-		Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
+		Run: p.Run(), Group: p.Path.Group, Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
 		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)), Release: p.Release,
 	}
 }
@@ -154,7 +159,7 @@ type PeerList struct {
 // AllPeers lists the other members of the whole network that have all of the given tags. Unlike
 // [Node.Peers], it is not limited to this node's view: it queries every member, so it is expensive
 // in a large network. The list includes client-mode members, and members that recently died or
-// left. The entries are not signed, and have no Latency, Distance or Roles.
+// left. The entries are not signed, and have no Run, Latency, Group, Distance or Roles.
 //
 // If some members do not answer, the list may be incomplete although the error is nil; check its
 // Coverage. AllPeers returns the same errors as [Node.Query].

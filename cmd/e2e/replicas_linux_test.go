@@ -109,11 +109,18 @@ func newReplicas(t *testing.T, n int) *replicas {
 			t.Error(err)
 		}
 	})
-	for len(r.own.Near("test.Echo")) < n {
+	for {
+		list, err := r.own.Providers(ctx, "test.Echo", node.Allow("*"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(list.Peers) == n {
+			break
+		}
 		select {
-		case <-r.own.OrderReplaced():
+		case <-list.Changed:
 		case <-ctx.Done():
-			t.Fatalf("found %d providers, want %d", len(r.own.Near("test.Echo")), n)
+			t.Fatalf("found %d providers, want %d", len(list.Peers), n)
 		}
 	}
 	return r

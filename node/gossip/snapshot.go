@@ -148,15 +148,20 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		s.Peers = append(s.Peers, p)
 	}
 
-	alive := m.aliveHash()
-	s.Disagree = lists.Filter(slices.Concat(m.active.ids, m.unresolvedLinks()), func(id pki.ID) bool {
-		e := m.view.Get(id)
-		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
-	})
+	s.Disagree = m.Disagreeing()
 	s.Isolated = m.Isolated()
 	s.PartialView = !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
+}
+
+// Disagreeing returns the linked peers that have not confirmed this node's set of live members.
+func (m *Machine) Disagreeing() []pki.ID {
+	alive := m.aliveHash()
+	return lists.Filter(slices.Concat(m.active.ids, m.unresolvedLinks()), func(id pki.ID) bool {
+		e := m.view.Get(id)
+		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
+	})
 }
 
 // stallLimit returns the heartbeat age above which this node considers itself stalled.

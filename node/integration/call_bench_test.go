@@ -159,7 +159,7 @@ func benchWays(b *testing.B) []benchWay {
 		b.Fatal(err)
 	}
 	// Wait until the near node knows the provider of the routed service.
-	for replaced := near.OrderReplaced(); len(near.Serving(benchRouted)) == 0; replaced = near.OrderReplaced() {
+	for replaced := partsOf(near.Node).Self.OrderReplaced(); len(near.Serving(benchRouted)) == 0; replaced = partsOf(near.Node).Self.OrderReplaced() {
 		<-replaced
 	}
 	toFar, err := near.Dial(context.Background(), "far")

@@ -2,5 +2,5 @@
 //
 // A test belongs here if it needs a running node. Most start from runNetwork in harness_test.go, and run real gRPC, TLS and
 // data directories over an in-memory network, in virtual time. They reach a node's private parts through package
-// testaccess. Test what needs no node beside its source, and what needs a g2g process in cmd/e2e.
+// instance. Test what needs no node beside its source, and what needs a g2g process in cmd/e2e.
 package integration

@@ -47,6 +47,10 @@ var stoppableMethods = map[string]func(context.Context, *testNode) error{
 		return err
 	},
 	"DialOptions": func(_ context.Context, n *testNode) error { _, err := n.DialOptions(node.Allow("*")); return err },
+	"Providers": func(ctx context.Context, n *testNode) error {
+		_, err := n.Providers(ctx, "a.B", node.Allow("*"))
+		return err
+	},
 	"Join": func(ctx context.Context, n *testNode) error {
 		_, err := n.Join(ctx, pki.Token{}, "10.0.0.1:1")
 		return err

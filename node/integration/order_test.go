@@ -33,7 +33,7 @@ func TestServing(t *testing.T) {
 			t.Errorf("n2 has %d peers in its order, and n1 sees the providers %v; want 2 peers, 1 provider and no match for a prefix",
 				len(n2.Order()), n1.Serving("test.Echo"))
 		}
-		replaced := n2.OrderReplaced()
+		replaced := n2.parts.Self.OrderReplaced()
 		n1.stop()
 		select {
 		case <-replaced:
@@ -63,7 +63,7 @@ func TestOrderPublicationIsRateLimited(t *testing.T) {
 		observer, stopped := nodes[0], nodes[1:]
 		observer.start()
 		var published []time.Time
-		replaced := observer.OrderReplaced()
+		replaced := observer.parts.Self.OrderReplaced()
 		startNext := time.NewTicker(membership.OrderSpacing / 4)
 		done := time.After(5 * time.Second)
 		defer startNext.Stop()
@@ -71,7 +71,7 @@ func TestOrderPublicationIsRateLimited(t *testing.T) {
 			select {
 			case <-replaced:
 				published = append(published, time.Now())
-				replaced = observer.OrderReplaced()
+				replaced = observer.parts.Self.OrderReplaced()
 			case <-startNext.C:
 				if len(stopped) > 0 {
 					stopped[0].start()

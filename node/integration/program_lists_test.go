@@ -37,6 +37,7 @@ func TestAbsentListIsInvalid(t *testing.T) {
 			"SetAllow of a service":  func(l node.AllowList) error { return n.SetAllow("test.Echo", l) },
 			"SetAllow of a listener": func(l node.AllowList) error { return n.SetAllow("db", l) },
 			"NewClientAllowing":      func(l node.AllowList) error { return closing(n.NewClientAllowing("g2g:///test.Echo", l)) },
+			"Providers":              func(l node.AllowList) error { _, err := n.Providers(t.Context(), "test.Echo", l); return err },
 			"DialOptions":            func(l node.AllowList) error { _, err := n.DialOptions(l); return err },
 			"HandleQuery":            func(l node.AllowList) error { return n.HandleQuery("a", l, emptyAnswer) },
 			"AuthorizeQuery":         func(l node.AllowList) error { return n.AuthorizeQuery(t.Context(), l) },

@@ -1,7 +1,10 @@
 package nodetest_test
 
 import (
+	"context"
+	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -9,7 +12,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -71,5 +76,41 @@ func TestApplicationNodeWithItsOwnPublisher(t *testing.T) {
 	}
 	if s, err := (*instance.Handle)(nodes[0]).Instance().Heartbeat.Show(t.Context(), node.ID{}); err != nil || s.Count != 7 {
 		t.Errorf("got count %d, error %v; want 7", s.Count, err)
+	}
+}
+
+// A crashed node tells no one, so its peers find it dead. A restart brings it back with fresh state and a new Run.
+func TestCrashAndRestart(t *testing.T) {
+	testenv.Medium(t)
+	starts := make([]int, 3)
+	nodes := nodetest.Start(t, len(starts), func(i int, _ *node.Config, _ *node.Options) { starts[i]++ })
+	nodes[1:].SetRoles("db")
+	before := nodes[2].Info()
+	peerOf := func(n *node.Node) node.Peer {
+		return lists.Find(testutil.Must(nodes[0].Peers(t.Context())), func(p node.Peer) bool { return p.ID == n.ID() })
+	}
+	firstRun := peerOf(nodes[2]).Run
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	events := nodes[0].Events(ctx)
+	nodes[1:].Crash(1)
+	for e := range events {
+		if e.Peer == nodes[2].ID() && (e.Kind == node.EventDead || e.Kind == node.EventLeft) {
+			break
+		}
+	}
+	if state := peerOf(nodes[2]).State; state != node.StateDead {
+		t.Errorf("the crashed node is %s, want dead", state)
+	}
+
+	nodes[1:].Restart(1)
+	nodes.Restart(1) // which is running
+	after := peerOf(nodes[2])
+	if after.State != node.StateAlive || after.Run == firstRun || !after.Roles.Has("db") || nodes[2].Info().ID != before.ID {
+		t.Errorf("after the restart: got %+v, want the same member alive, with its role and another Run than %d", after, firstRun)
+	}
+	if want := []int{1, 2, 2}; !slices.Equal(starts, want) {
+		t.Errorf("the function was called %v times, want %v", starts, want)
 	}
 }

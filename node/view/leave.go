@@ -31,6 +31,19 @@ func (c *Contact) LeaveNotice() LeaveNotice {
 	return LeaveNotice{Prefix: c.ID.Prefix(), Sequence: c.low(), Secret: c.LeaveProof}
 }
 
+// Run identifies one start of the record's owner. A record without a LeaveProof has only its incarnation, which also
+// changes with each new heartbeat chain.
+func (c *Contact) Run() uint64 {
+	proof := c.LeaveProof
+	switch {
+	case proof == Link{}:
+		return c.Incarnation
+	case c.Left:
+		proof = c.LeaveNotice().Hash()
+	}
+	return binary.BigEndian.Uint64(proof[:])
+}
+
 // Leaver returns the entry of the server that a notice names, or nil, and whether the notice ends the run that the
 // entry describes.
 func (v *View) Leaver(n LeaveNotice) (e *Entry, proven bool) {

@@ -105,6 +105,22 @@ func (n *Instance) Close() error {
 	return n.Life.Wait()
 }
 
+// errCrashed is the error of a node that a test has crashed.
+var errCrashed = errors.New("the test has crashed the node")
+
+// Crash stops a member as if its process had been killed: its connections break, and no peer is told. It returns once the
+// data directory is closed.
+func (n *Instance) Crash() {
+	impatient := *n.Settings()
+	impatient.Stop.Timeout = 0
+	n.cfg.Store(&impatient)
+
+	n.ports.CloseListeners() // first, or a peer would connect again
+	n.Self.Member().Close()
+	n.Loop.Fail(errCrashed)
+	<-n.Life.Done
+}
+
 // Leave starts the same shutdown as Close, but returns once the node has notified its peers.
 func (n *Instance) Leave(ctx context.Context) error {
 	n.quit()

@@ -7,6 +7,8 @@
 package driver
 
 import (
+	"cmp"
+	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -153,6 +155,11 @@ func (l *Loop) RunJobsDuring(f func()) {
 
 // Err returns the fatal error that stops the node, if any. It runs in the loop, or after it.
 func (l *Loop) Err() error { return l.fatal }
+
+// Fail ends the loop with err, without notifying any peer. It returns once that is certain.
+func (l *Loop) Fail(err error) {
+	_ = l.DoWhenFree(context.Background(), func(time.Time, *gossip.Machine) { l.fatal = cmp.Or(l.fatal, err) }) // or it has ended already
+}
 
 // Go runs f in a goroutine that must end before the data directory is closed.
 func (l *Loop) Go(f func()) { l.tasks.Go(f) }

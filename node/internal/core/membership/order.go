@@ -26,8 +26,8 @@ const snapshotPatience = 500 * time.Millisecond
 // maxCachedServices limits the services whose providers are cached for one order.
 const maxCachedServices = 64
 
-// A queryOrder is one published order. It is immutable except for its cache.
-type queryOrder struct {
+// A QueryOrder is one published order. It is immutable except for its cache.
+type QueryOrder struct {
 	places      []gossip.Place
 	own         ownState
 	lastResorts []*LastResort        // sorted by ID
@@ -36,32 +36,35 @@ type queryOrder struct {
 	chains      map[pki.ID]pki.Chain // of the peers in both lists, and of the node itself
 	before      map[pki.ID]pki.Chain // the chains of the previous order
 	absent      []*view.Contact      // see Absent
+	servers     []Server             // see Servers
+	complete    bool                 // see Servers
 	replaced    chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
 	serving map[string][]gossip.Place // cached results of Serving
+	derived map[any]any               // see Derive
 }
 
-func newQueryOrder(places []gossip.Place) *queryOrder {
-	return &queryOrder{
+func newQueryOrder(places []gossip.Place) *QueryOrder {
+	return &QueryOrder{
 		places: places, evictedAt: map[pki.ID]int64{}, chains: make(map[pki.ID]pki.Chain, len(places)),
-		replaced: make(chan struct{}), serving: map[string][]gossip.Place{},
+		replaced: make(chan struct{}), serving: map[string][]gossip.Place{}, derived: map[any]any{},
 	}
 }
 
 // Order implements [provider.Snapshot].
-func (q *queryOrder) Order() []gossip.Place { return q.places }
+func (q *QueryOrder) Order() []gossip.Place { return q.places }
 
 // LastResorts implements [provider.Snapshot].
-func (q *queryOrder) LastResorts() []provider.LastResort {
+func (q *QueryOrder) LastResorts() []provider.LastResort {
 	return lists.Map(q.lastResorts, func(r *LastResort) provider.LastResort { return provider.LastResort{Place: r.Place, Doubt: r.Doubt} })
 }
 
 // Absent implements [provider.Snapshot].
-func (q *queryOrder) Absent() []gossip.Place { return lists.Map(q.absent, provider.PlaceOf) }
+func (q *QueryOrder) Absent() []gossip.Place { return lists.Map(q.absent, provider.PlaceOf) }
 
 // Serving implements [provider.Snapshot].
-func (q *queryOrder) Serving(service string) []gossip.Place {
+func (q *QueryOrder) Serving(service string) []gossip.Place {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if part, ok := q.serving[service]; ok {
@@ -74,12 +77,29 @@ func (q *queryOrder) Serving(service string) []gossip.Place {
 	return part
 }
 
-// A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
-// other fields.
+// Derive returns the result of build, which it caches under key until the order is replaced.
+func Derive[T any](q *QueryOrder, key any, build func() T) T {
+	q.mu.Lock()
+	cached, ok := q.derived[key].(T)
+	q.mu.Unlock()
+	if ok {
+		return cached
+	}
+
+	value := build() // without the lock, because it may call Serving
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.derived) < maxCachedServices {
+		q.derived[key] = value
+	}
+	return value
+}
+
+// A publishedOrder holds the current order. Any goroutine may load the atomic fields, but only the event loop writes.
 type publishedOrder struct {
-	now     atomic.Pointer[queryOrder] // never nil
+	now     atomic.Pointer[QueryOrder] // never nil
 	at      time.Time                  // when it was published
-	changed bool                       // the machine has a newer order
+	changed atomic.Bool                // the machine has a newer order
 }
 
 // next returns when another order may be published.
@@ -87,7 +107,7 @@ func (o *publishedOrder) next() time.Time { return o.at.Add(OrderSpacing) }
 
 // deadline returns when a changed order is due to be published, or zero if the order has not changed.
 func (o *publishedOrder) deadline() time.Time {
-	if !o.changed {
+	if !o.changed.Load() {
 		return time.Time{}
 	}
 	return o.next()
@@ -121,6 +141,8 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	historyChanged := s.history.Swap(history) != history
 	next.lastResorts, next.dead = s.findLastResorts(now, machine)
 	next.absent = absentServers(machine)
+	next.servers = s.runningServers(machine)
+	next.complete = s.isComplete(now, machine)
 
 	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
 		e := machine.Held(p.ID)
@@ -142,11 +164,11 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	next.own = ownStateOf(now, machine)
 	next.chains[s.ID()] = next.own.record.Chain
 	s.order.at = now
-	s.order.changed = false
 	previous := s.order.now.Swap(next)
+	s.order.changed.Store(false) // after the swap, or Current could return the previous order
 	close(previous.replaced)
 
-	lostMembership := previous.own.isMember && !next.own.isMember
+	lostMembership := previous.own.isMember() && !next.own.isMember()
 	if historyChanged || len(next.evictedAt) > 0 || lostMembership {
 		s.RecheckAccess()
 	}
@@ -183,11 +205,23 @@ func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err erro
 	return snapshot, err
 }
 
+// Current returns the order after it has published a pending one, so that the order is at least as new as every event
+// so far. It waits for the event loop only in that case. With an error, it returns the last order.
+func (s *Self) Current(ctx context.Context) (order *QueryOrder, err error) {
+	if s.order.changed.Load() {
+		err = s.DoWithOrder(ctx, func(time.Time, *gossip.Machine) {})
+	}
+	return s.Published(), err
+}
+
+// Published returns the last order that was published. It does not block.
+func (s *Self) Published() *QueryOrder { return s.order.now.Load() }
+
 // DoWithOrder is like [driver.Loop.DoWhenFree], but first publishes a pending order, so that a peer
 // that f sees is in the order too.
 func (s *Self) DoWithOrder(ctx context.Context, f driver.Func) error {
 	return s.Loop.DoWhenFree(ctx, func(now time.Time, m *gossip.Machine) {
-		if s.order.changed {
+		if s.order.changed.Load() {
 			s.publishOrder(now, m)
 		}
 		f(now, m)

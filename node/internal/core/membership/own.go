@@ -21,14 +21,16 @@ const (
 
 // An ownState is the node itself, as a provider for its own forwards. It is published with each order.
 type ownState struct {
-	record   *view.Contact // nil before the first order
-	place    gossip.Place
-	isMember bool
+	record  *view.Contact // nil before the first order
+	place   gossip.Place
+	evicted string // why the node is no longer a member, if it is not
 }
+
+func (o ownState) isMember() bool { return o.record != nil && o.evicted == "" }
 
 func ownStateOf(now time.Time, machine *gossip.Machine) ownState {
 	c := machine.Contact()
-	return ownState{record: c, isMember: machine.Evicted(now) == "", place: gossip.Place{
+	return ownState{record: c, evicted: machine.Evicted(now), place: gossip.Place{
 		ID: c.ID, Name: c.Name, Rank: ownRank, Addresses: []string{ownAddress}, Serves: c.Serves, Offers: c.AllOffers(), Tags: pki.TagMap(c.Tags),
 	}}
 }
@@ -38,7 +40,7 @@ func (o ownState) describes(c *view.Contact) bool {
 	if o.record == nil || o.record == c {
 		return o.record == c
 	}
-	return o.record.Name == c.Name && o.record.Chain.Hash() == c.Chain.Hash() &&
+	return o.record.Name == c.Name && o.record.Chain.Hash() == c.Chain.Hash() && slices.Equal(o.record.Addresses, c.Addresses) &&
 		slices.Equal(o.record.Tags, c.Tags) && slices.Equal(o.record.AllOffers(), c.AllOffers())
 }
 
@@ -46,7 +48,7 @@ func (o ownState) describes(c *view.Contact) bool {
 // node is a server-mode member, and must not be modified.
 func (s *Self) Providers() (peers provider.Snapshot, own *gossip.Place) {
 	published := s.order.now.Load()
-	if published.own.isMember && published.own.record.Mode == pki.Server {
+	if published.own.isMember() && published.own.record.Mode == pki.Server {
 		own = &published.own.place
 	}
 	return published, own
@@ -55,7 +57,7 @@ func (s *Self) Providers() (peers provider.Snapshot, own *gossip.Place) {
 // AsCaller returns the node as the caller of its own routes, or the zero Member if it is not a member. It does not block.
 func (s *Self) AsCaller() pki.Member {
 	m := s.Member()
-	if m == nil || !s.order.now.Load().own.isMember || s.CheckMembership(m.Chain()) != nil {
+	if m == nil || !s.order.now.Load().own.isMember() || s.CheckMembership(m.Chain()) != nil {
 		return pki.Member{}
 	}
 	return pki.Member{ID: s.ID(), Chain: m.Chain()}

@@ -63,7 +63,7 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 	}
 	if !old.set.IsEmpty() || !next.set.IsEmpty() { // otherwise, no call depends on a role
 		// Publish a new order without waiting for OrderSpacing, so that clients choose their providers again at once.
-		s.order.changed = true
+		s.order.changed.Store(true)
 		s.order.at = time.Time{}
 		if s.Member() != nil {
 			s.RecheckAccess()

@@ -9,6 +9,7 @@ package membership
 
 import (
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -157,15 +158,20 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.enforce(machine.Trust())
 	}
 
-	s.order.changed = s.order.changed || effects.Order || effects.Trust
-	if !s.order.now.Load().own.describes(machine.Contact()) {
+	now := time.Now()
+	// The events of this turn are emitted after the hooks, so whoever sees one finds the order marked or replaced.
+	published := s.order.now.Load()
+	serversChanged := slices.ContainsFunc(effects.Notices, changesServers) || s.isComplete(now, machine) != published.complete
+	if effects.Order || effects.Trust || serversChanged {
+		s.order.changed.Store(true)
+	}
+	if !published.own.describes(machine.Contact()) {
 		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing.
-		s.order.changed = true
+		s.order.changed.Store(true)
 		s.order.at = time.Time{}
 	}
 
-	now := time.Now()
-	if s.order.changed && !now.Before(s.order.next()) {
+	if s.order.changed.Load() && !now.Before(s.order.next()) {
 		s.publishOrder(now, machine)
 	}
 
@@ -197,8 +203,8 @@ func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
 	m := s.Member()
 	m.Registry.CloseOut(s.Trust(), now)
 	m.Registry.CloseSilent(int32(SilentCaller / driver.Period))
-	if isMember := machine.Evicted(now) == ""; isMember != s.order.now.Load().own.isMember {
-		s.order.changed = true
+	if isMember := machine.Evicted(now) == ""; isMember != s.order.now.Load().own.isMember() {
+		s.order.changed.Store(true)
 	}
 	hosts := machine.Hosts()
 	s.hosts.Store(&hosts)

@@ -153,7 +153,7 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 
 	for _, r := range s.order.now.Load().lastResorts {
 		if d, ok := s.doubt(now, machine, machine.Held(r.ID)); !ok || d != r.Doubt {
-			s.order.changed = true
+			s.order.changed.Store(true)
 		}
 		if r.Recent && r.awaited.Load() {
 			toProbe = append(toProbe, r.ID)

@@ -127,6 +127,15 @@ func (s *Ports) HandOver() {
 	}
 }
 
+// CloseListeners makes the ports and the admin socket refuse new connections.
+func (s *Ports) CloseListeners() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.bound {
+		_ = l.Close()
+	}
+}
+
 // listen listens on address for the named port. If the address has port 0, it first tries lastPort, unless that is 0 too.
 func (s *Ports) listen(name, address string, lastPort uint16) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)

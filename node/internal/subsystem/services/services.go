@@ -113,6 +113,9 @@ type Services struct {
 	mu    sync.Mutex
 	lists map[string]config.AllowList // of the registered services and the listeners
 
+	watchMu sync.Mutex
+	watches map[watchKey]*watch
+
 	// Owned by the event loop.
 	listeners map[string]*proxy.Listener
 	withdrawn map[string]bool // routes that the member record lists as unhealthy
@@ -126,6 +129,7 @@ func New(cfg Config) *Services {
 	limits := cfg.Settings().Proxy.WithDefaults()
 	s.lists = maps.Collect(maps.All(cfg.Allow)) // a copy that is never nil
 	s.listeners = map[string]*proxy.Listener{}
+	s.watches = map[watchKey]*watch{}
 	s.withdrawn = map[string]bool{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 
