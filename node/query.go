@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -36,7 +37,7 @@ type QueryHandler func(ctx context.Context, question []byte) ([]byte, error)
 //
 // A node forwards queries to its peers even if it has no handler for them.
 func (n *Node) HandleQuery(name string, allow AllowList, h QueryHandler) error {
-	return n.instance().Queries.Handle(name, allow, fanout.Handler(h))
+	return n.instance().Queries.Handle(name, allow, engine.Handler(h))
 }
 
 // HandleSignedQuery is [Node.HandleQuery] with a list of IDs. It returns [ErrInvalid] if there are none.

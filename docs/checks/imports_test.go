@@ -25,7 +25,7 @@ var diagram = [][]string{
 	{"node/internal/call", "node/internal/query"},
 	{"node/gossip", "node/wire", "node/config"},
 	{"node/internal/conn", "node/internal/trust", "node/internal/data"},
-	{"node/view", "node/signature"},
+	{"node/view", "node/signature", "node/internal/query/engine"},
 	{"node/internal/base", "proto", "pki"},
 }
 
@@ -45,6 +45,7 @@ var layers = map[string]int{
 	"node/internal/base/lists":        0,
 	"node/internal/base/meter":        0,
 	"node/internal/base/panics":       0,
+	"node/internal/base/queryname":    0,
 	"node/internal/base/sharing":      0,
 	"node/internal/base/stopwatch":    0,
 	"node/internal/call/callstats":    0,
@@ -67,6 +68,7 @@ var layers = map[string]int{
 	"proto/adminpb":                   0,
 	"proto/gossippb":                  0,
 	"node/broadcasts":                 1,
+	"node/fanout":                     1,
 	"node/internal/call/balance":      1,
 	"node/internal/call/drain":        1,
 	"node/internal/conn/flowctl":      1,
@@ -90,11 +92,11 @@ var layers = map[string]int{
 	"node/order":                      2,
 	"node/view":                       2,
 	"node/distance":                   3,
-	"node/fanout":                     3,
 	"node/internal/call/attempt":      3,
 	"node/internal/conn/direct":       3,
 	"node/internal/conn/nat64":        3,
 	"node/internal/data/summary":      3,
+	"node/internal/query/engine":      3,
 	"node/internal/trust/revocations": 3,
 	"node/liveness":                   3,
 	"node/gossip":                     4,
@@ -209,8 +211,12 @@ func inHigherGroup(target, pkg string) bool {
 	return targetHasOne && pkgHasOne && targetGroup < pkgGroup
 }
 
-// diagramRow returns the row of the diagram that shows a package, or -1.
+// diagramRow returns the row of the diagram that shows a package, or -1. A package's own box counts before its group's.
 func diagramRow(pkg string) int {
+	if own := slices.IndexFunc(diagram, func(row []string) bool { return slices.Contains(row, pkg) }); own >= 0 {
+		return own
+	}
+
 	shows := func(name string) bool { return pkg == name || name != "node" && inside(pkg, name) }
 	return slices.IndexFunc(diagram, func(row []string) bool { return slices.ContainsFunc(row, shows) })
 }

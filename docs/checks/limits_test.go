@@ -125,9 +125,9 @@ var userLimits = []limitGroup{
 		{"Size of a query payload", fanout.MaxQuestion, "bytes"},
 		{"Size of one node's answer", fanout.MaxAnswer, "bytes"},
 		{"Size of the error message in an answer", fanout.MaxError, "bytes"},
-		{"Total size of the answers relayed per query", fanout.MaxRoom, "bytes"},
-		{"Concurrent queries on a node", fanout.MaxRunning, ""},
-		{"Concurrent queries on a node from one member", fanout.MaxRunningPeer, ""},
+		{"Total size of the answers relayed per query", 4 << 20, "bytes"},
+		{"Concurrent queries on a node", 256, ""},
+		{"Concurrent queries on a node from one member", 32, ""},
 		{"Query handlers per node", fanout.MaxHandlers, ""},
 	}},
 	{"Lookups", []limit{
@@ -170,6 +170,7 @@ var userLimits = []limitGroup{
 }
 
 // protocolLimits are the limits that matter only to an implementation of the protocol.
+// TestInternalLimitsAreDocumented checks its literal values too.
 var protocolLimits = []limitGroup{
 	{"Messages", []limit{
 		{"Size of a gossip message, except a query request", wire.MaxMessage, "bytes"},
@@ -202,13 +203,13 @@ var protocolLimits = []limitGroup{
 		{"Data read from an unauthenticated connection", transport.MaxUnprovenBytes, "bytes"},
 	}},
 	{"Queries", []limit{
-		{"Members that a node queries directly", fanout.MaxDirect, ""},
-		{"Hops per query", fanout.MaxHops, ""},
-		{"Answers relayed per sampling query", fanout.MaxAnswers, ""},
-		{"Answers buffered on a node", fanout.MaxHeld, "bytes"},
-		{"Answers buffered on a node for one member's queries", fanout.MaxHeldPeer, "bytes"},
-		{"Peer links listed per answer", fanout.MaxLinks, ""},
-		{"Query IDs remembered for deduplication", fanout.MaxSeen, ""},
+		{"Members that a node queries directly", 256, ""},
+		{"Hops per query", 16, ""},
+		{"Answers relayed per sampling query", 1024, ""},
+		{"Answers buffered on a node", 64 << 20, "bytes"},
+		{"Answers buffered on a node for one member's queries", 8 << 20, "bytes"},
+		{"Peer links listed per answer", 32, ""},
+		{"Query IDs remembered for deduplication", 8192, ""},
 	}},
 	{"Data", []limit{
 		{"Tombstones per node", store.MaxTombstones, ""},

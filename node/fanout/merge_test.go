@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -85,5 +86,22 @@ func TestMerge(t *testing.T) {
 		if value != c.value || merged != c.merged || errText != c.err {
 			t.Errorf("got %q from %d answers, error %q; want %q from %d, error %q", value, merged, errText, c.value, c.merged, c.err)
 		}
+	}
+}
+
+// If one answer makes the caller's read or merge function panic, the other answers are still merged.
+func TestMergeRecoversFromPanics(t *testing.T) {
+	// The empty body of b makes read panic, and the "x" of c makes sum panic.
+	r := fanout.Result{Answers: []fanout.Answer{{Name: "a", Body: []byte("1")}, {Name: "b"}, {Name: "c", Body: []byte("x")}, {Name: "d", Body: []byte("2")}}}
+	read := func(a fanout.Answer) (byte, error) { return a.Body[0], nil }
+	sum := func(before, next byte) byte {
+		if next == 'x' {
+			panic("no digit")
+		}
+		return before + next - '0'
+	}
+	value, merged, err := fanout.Merge(r, read, sum)
+	if value != '3' || merged != 2 || err == nil || !strings.Contains(err.Error(), "index out of range") || !strings.Contains(err.Error(), "no digit") {
+		t.Errorf("got %c from %d answers, error %v; want 3 from 2, and both panics in the error", value, merged, err)
 	}
 }

@@ -1,10 +1,9 @@
 package fanout
 
 import (
-	"fmt"
-	"slices"
+	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // A Result holds the answers to a query and says whether they are complete.
@@ -29,17 +28,22 @@ type Result struct {
 	Exhaustive bool
 }
 
-// overload returns ErrBusy if the result is partial because of overload. Waited says whether the query had to wait for
-// the local node.
-func (r Result) overload(waited bool) error {
-	const maxNamed = 5
-	busy := func(m Member) bool { return m.Reason == Busy }
-	switch {
-	case r.Coverage != Partial, !waited && !slices.ContainsFunc(r.Missed, busy):
-		return nil
-	case len(r.Missed) == 0:
-		return fmt.Errorf("%w: part of the result did not arrive in time or exceeded a size limit", ErrBusy)
-	}
-	names := lists.Map(r.Missed, func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
-	return fmt.Errorf("%w: missed %s", ErrBusy, lists.JoinFirst(names, maxNamed))
+// An Answer is one node's reply to a query. The identity of the answering node is authenticated
+// only if the local node queried it directly. Other answers are relayed by peers and are not
+// verified.
+type Answer struct {
+	ID      pki.ID        // the node that answered
+	Name    string        // that node's self-assigned name
+	Hops    int           // hops from the originating node; 0 for the local answer
+	Elapsed time.Duration // estimated time from the start of the query to this answer
+	Body    []byte        // the handler's result
+	Error   string        // the handler's error message; empty on success
+	Unknown bool          // true if the node has no such handler (only with Query.Links)
+	Links   []Link        // the node's connections, if Query.Links was set
+}
+
+// A Link describes a node's connection to one of its peers.
+type Link struct {
+	Peer    [8]byte       // first 8 bytes of the peer's ID
+	Latency time.Duration // RTT to the peer; zero if not measured
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -91,7 +91,7 @@ func (n *Node) SenderRoles(e Event) pki.Roles {
 // SetQueryHandlers atomically replaces the handlers of the previous call with h, for each name in allow and behind
 // [node.Node.AuthorizeQuery]. It fails like [node.Node.HandleQuery], and then changes nothing.
 func (n *Node) SetQueryHandlers(allow map[string]node.AllowList, h node.QueryHandler) error {
-	return n.instance().Queries.SetHandlers(allow, fanout.Handler(h))
+	return n.instance().Queries.SetHandlers(allow, engine.Handler(h))
 }
 
 // HandlerFailed emits and logs a rate-limited warning of the kind "handler", with more as the log entry's key-value pairs.

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -123,7 +124,7 @@ func TestQueriesUnderLoad(t *testing.T) {
 		}
 		for budget, wantBusy := range map[time.Duration]bool{10 * time.Second: false, 1500 * time.Millisecond: true} {
 			var all sync.WaitGroup
-			errs := make([]error, 3*fanout.MaxRunningPeer)
+			errs := make([]error, 3*engine.MaxRunningPeer)
 			for i := range errs {
 				all.Go(func() {
 					var r fanout.Result

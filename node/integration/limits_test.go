@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -17,9 +19,14 @@ import (
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
 )
 
-// The generator of limits.md cannot import internal packages, so it repeats these values.
+// The generator of the pages of limits cannot import internal packages, so it repeats these values.
 func TestInternalLimitsAreDocumented(t *testing.T) {
-	page := testutil.Must(os.ReadFile("../../docs/reference/limits.md"))
+	const mebibyte = 1 << 20
+	pages := slices.Concat(
+		testutil.Must(os.ReadFile("../../docs/reference/limits.md")),
+		testutil.Must(os.ReadFile("../../docs/internals/protocol-limits.md")),
+	)
+
 	for row, value := range map[string]float64{
 		"Members with a certificate revocation in the last 30 days":                 revocations.Max,
 		"Of those, members that joined with the tokens of one node":                 revocations.MaxPerIssuer,
@@ -45,9 +52,20 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Of those, connections to one member":               relay.MaxEdgeConnections,
 		"New relayed connections to one member, per second": relay.NewRate,
 		"New relayed connections to one member, in a burst": relay.NewBurst,
+
+		"Total size of the answers relayed per query":         engine.MaxRoom / mebibyte,
+		"Concurrent queries on a node":                        engine.MaxRunning,
+		"Concurrent queries on a node from one member":        engine.MaxRunningPeer,
+		"Members that a node queries directly":                engine.MaxDirect,
+		"Hops per query":                                      engine.MaxHops,
+		"Answers relayed per sampling query":                  engine.MaxAnswers,
+		"Answers buffered on a node":                          engine.MaxHeld / mebibyte,
+		"Answers buffered on a node for one member's queries": engine.MaxHeldPeer / mebibyte,
+		"Peer links listed per answer":                        engine.MaxLinks,
+		"Query IDs remembered for deduplication":              engine.MaxSeen,
 	} {
-		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( [sh])? \|`, regexp.QuoteMeta(row), value)).Match(page) {
-			t.Errorf("limits.md does not give %g for %q", value, row)
+		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s| h| MiB)? \|`, regexp.QuoteMeta(row), value)).Match(pages) {
+			t.Errorf("no page of limits gives %g for %q", value, row)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -23,11 +24,11 @@ type staleCarrier struct {
 	record *view.Contact
 }
 
-func (c staleCarrier) Ask(_ context.Context, _ pki.ID, r fanout.Request, accepted func(bool)) (fanout.Response, error) {
+func (c staleCarrier) Ask(_ context.Context, _ pki.ID, r engine.Request, accepted func(bool)) (engine.Response, error) {
 	accepted(false)
 	body := wire.EncodeRecord(wire.Record{Contact: c.record, State: view.Alive}, true)
 	answer := fanout.Answer{ID: c.record.ID, Name: c.record.Name, Hops: r.Hops, Body: body}
-	return fanout.Response{Answers: []fanout.Answer{answer}, Coverage: fanout.Complete}, nil
+	return engine.Response{Answers: []fanout.Answer{answer}, Coverage: fanout.Complete}, nil
 }
 
 // A record that matches a search, but that its member has since replaced, is not a result.
@@ -44,7 +45,7 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		// Build a finder on n0 whose every search is answered with the outdated record, and search for the outdated tag.
 		n := nodes[0]
 		directory := lookup.NewDirectory(n.parts.Queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
-		engine := fanout.New(fanout.Config{
+		engine := engine.New(engine.Config{
 			ID: n.ID(), Carrier: staleCarrier{n.parts.Queries, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
 		})
 		found, err := lookup.NewFinder(directory, engine, n.parts.Self.DoWithOrder).Find(ctx, wire.Lookup{Tags: outdated.Tags})

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -139,7 +139,7 @@ func TestQueryHandlerWithRole(t *testing.T) {
 		nw.settle()
 
 		genuine := ops.signed("restart", time.Now())
-		unsigned := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
+		unsigned := func(r engine.Request) engine.Request { r.Proof = nil; return r }
 		expectContains(t, "an unsigned copy", relay.relayQuery(unsigned(genuine), web), "not signed")
 		expectContains(t, "the genuine query", relay.relayQuery(genuine, web), ops.ID().String())
 		nw.advance(time.Minute)

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -22,17 +23,17 @@ import (
 // partialView wraps a node's query carrier to report only its peers, so that the view does not count as complete.
 type partialView struct{ *queries.Queries }
 
-func (c partialView) Neighborhood(ctx context.Context) (*fanout.Neighborhood, error) {
+func (c partialView) Neighborhood(ctx context.Context) (*engine.Neighborhood, error) {
 	near, err := c.Queries.Neighborhood(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &fanout.Neighborhood{Peers: near.Peers}, nil
+	return &engine.Neighborhood{Peers: near.Peers}, nil
 }
 
 // floodQuery sends a complete query by flooding, as a node does in a network that is larger than its view.
 func (tn *testNode) floodQuery(q node.Query) fanout.Result {
-	engine := fanout.New(fanout.Config{ID: tn.ID(), Carrier: partialView{tn.parts.Queries}, IDs: rand.Reader})
+	engine := engine.New(engine.Config{ID: tn.ID(), Carrier: partialView{tn.parts.Queries}, IDs: rand.Reader})
 	return testutil.Must(engine.Query(context.Background(), q))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -25,7 +26,7 @@ func TestAnswerOfAWaitingRelay(t *testing.T) {
 					<-ctx.Done()
 					nw.advance(time.Second)
 				}
-				return make([]byte, 3*fanout.MaxBytes), nil
+				return make([]byte, 3*engine.MaxBytes), nil
 			}))
 		}
 		for _, giveUp := range []time.Duration{time.Second, time.Minute} {
@@ -35,7 +36,7 @@ func TestAnswerOfAWaitingRelay(t *testing.T) {
 			r, _ := nodes[0].Query(ctx, node.Query{Name: "load", Fanout: 1})
 			timer.Stop()
 			cancel()
-			if len(r.Answers) != 2 || len(r.Answers[1].Body) != 3*fanout.MaxBytes {
+			if len(r.Answers) != 2 || len(r.Answers[1].Body) != 3*engine.MaxBytes {
 				t.Errorf("giving up after %s: got %d answers, want 2 whole ones", giveUp, len(r.Answers))
 			}
 			if giveUp < fanout.DefaultBudget && r.Coverage != fanout.Partial {

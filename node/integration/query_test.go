@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -171,7 +172,7 @@ func TestHostileQueries(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		good := func() *gossippb.QueryRequest {
-			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: fanout.MaxRoom}
+			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: engine.MaxRoom}
 		}
 		for want, change := range map[string]func(*gossippb.QueryRequest){
 			"InvalidArgument read query: hop count 4294967295 is out of range (1 to 16)":                func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
@@ -221,10 +222,10 @@ func TestFloodOfQueries(t *testing.T) {
 		}
 		countByCode := map[codes.Code]int{}
 		results := make(chan error)
-		const sent = 2 * fanout.MaxRunningPeer
+		const sent = 2 * engine.MaxRunningPeer
 		for i := range sent {
 			go func() {
-				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: fanout.MaxRoom}
+				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: engine.MaxRoom}
 				stream, err := gossippb.NewGossipClient(n1.dialPeer("n0")).Query(context.Background(), q)
 				for err == nil {
 					_, err = stream.Recv()
@@ -235,8 +236,8 @@ func TestFloodOfQueries(t *testing.T) {
 		for range sent {
 			countByCode[status.Code(<-results)]++
 		}
-		if countByCode[codes.ResourceExhausted] != sent-fanout.MaxRunningPeer {
-			t.Errorf("got status counts %v, want %d ResourceExhausted", countByCode, sent-fanout.MaxRunningPeer)
+		if countByCode[codes.ResourceExhausted] != sent-engine.MaxRunningPeer {
+			t.Errorf("got status counts %v, want %d ResourceExhausted", countByCode, sent-engine.MaxRunningPeer)
 		}
 		var none pki.ID
 		if r, err := f.Query(context.Background(), fanout.Query{}); err != nil || len(r.Answers) != 2 || r.Answers[1].ID == none {

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/node/store"
@@ -33,9 +34,9 @@ func whoAsks(ctx context.Context, _ []byte) ([]byte, error) {
 }
 
 // signed returns a query that the node signed at the given time, in the form in which a relay passes it on.
-func (tn *testNode) signed(name string, at time.Time) fanout.Request {
+func (tn *testNode) signed(name string, at time.Time) engine.Request {
 	query := fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}
-	r := fanout.Request{Query: query, Hops: fanout.MaxHops, Room: fanout.MaxRoom}
+	r := engine.Request{Query: query, Hops: engine.MaxHops, Room: engine.MaxRoom}
 	_, _ = rand.Read(r.ID[:])
 	m := tn.parts.Self.Member()
 	q := pki.Query{ID: r.ID, Time: at.UnixMilli(), Name: r.Name, Payload: r.Question}
@@ -44,7 +45,7 @@ func (tn *testNode) signed(name string, at time.Time) fanout.Request {
 }
 
 // wrapped returns a signed request in the form that release 0.8 uses for g2g query --signed and g2g forget.
-func wrapped(r fanout.Request) fanout.Request {
+func wrapped(r engine.Request) engine.Request {
 	size := binary.BigEndian.AppendUint16(nil, uint16(len(r.Proof)))
 	r.Question = slices.Concat(size, r.Proof, []byte(r.Name+"\n"), r.Question)
 	r.Name = "g2g.signed"
@@ -53,7 +54,7 @@ func wrapped(r fanout.Request) fanout.Request {
 }
 
 // relayQuery sends a request to a peer, and returns that peer's answer or error.
-func (tn *testNode) relayQuery(r fanout.Request, to *testNode) string {
+func (tn *testNode) relayQuery(r engine.Request, to *testNode) string {
 	tn.nw.t.Helper()
 	response, err := tn.parts.Queries.Ask(context.Background(), to.ID(), r, func(bool) {})
 	testutil.NoError(tn.nw.t, err)
@@ -80,17 +81,17 @@ func TestSignedQueries(t *testing.T) {
 		handle()
 		genuine := ops.signed("restart", time.Now())
 		for what, c := range map[string]struct {
-			change func(*fanout.Request)
+			change func(*engine.Request)
 			want   string
 		}{
-			"unsigned":      {func(r *fanout.Request) { r.Proof = nil }, "not signed"},
-			"other payload": {func(r *fanout.Request) { r.Question = []byte("never") }, "altered"},
-			"other name":    {func(r *fanout.Request) { r.Name = "open" }, "altered"},
-			"other ID":      {func(r *fanout.Request) { r.ID[1]++ }, "altered"},
-			"other time":    {func(r *fanout.Request) { r.Proof[7]++ }, "altered"},
-			"short proof":   {func(r *fanout.Request) { r.Proof = r.Proof[:9] }, "altered"},
-			"expired":       {func(r *fanout.Request) { *r = ops.signed(r.Name, time.Now().Add(-replay.Life-time.Second)) }, "expired"},
-			"other sender":  {func(r *fanout.Request) { *r = relay.signed(r.Name, time.Now()) }, "does not accept"},
+			"unsigned":      {func(r *engine.Request) { r.Proof = nil }, "not signed"},
+			"other payload": {func(r *engine.Request) { r.Question = []byte("never") }, "altered"},
+			"other name":    {func(r *engine.Request) { r.Name = "open" }, "altered"},
+			"other ID":      {func(r *engine.Request) { r.ID[1]++ }, "altered"},
+			"other time":    {func(r *engine.Request) { r.Proof[7]++ }, "altered"},
+			"short proof":   {func(r *engine.Request) { r.Proof = r.Proof[:9] }, "altered"},
+			"expired":       {func(r *engine.Request) { *r = ops.signed(r.Name, time.Now().Add(-replay.Life-time.Second)) }, "expired"},
+			"other sender":  {func(r *engine.Request) { *r = relay.signed(r.Name, time.Now()) }, "does not accept"},
 		} {
 			r := ops.signed("restart", time.Now())
 			c.change(&r)
@@ -150,7 +151,7 @@ func TestReplacedQueryHandlers(t *testing.T) {
 				return []byte("ran"), web.AuthorizeQuery(ctx, list) // a second check is not a replay
 			})
 		}
-		strip := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
+		strip := func(r engine.Request) engine.Request { r.Proof = nil; return r }
 		testutil.NoError(t, setHandler("restart", config.Allow(config.AnyMember)))
 		testutil.NoError(t, setHandler("restart", config.Allow(ops.ID().String())))
 		testutil.NoError(t, web.HandleQuery("taken", node.Allow("*"), whoAsks))

@@ -23,6 +23,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
@@ -404,7 +405,7 @@ func (f *fleet) forget(from, gone *node.Node) {
 		f.Fatal("no node lists the member that left")
 	}
 	id := gone.ID()
-	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:]})
+	r, err := from.Query(f.Context(), node.Query{Name: engine.Forget, Question: id[:]})
 	if err != nil || len(r.Answers) != len(f.nodes) || listed() {
 		f.Errorf("forget: %d of %d answered, error %v, still listed: %t", len(r.Answers), len(f.nodes), err, listed())
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/view"
@@ -33,12 +34,12 @@ type fleet struct {
 	inbound map[pki.ID]int           // gossip calls received
 }
 
-// A member is a simulated node with its query engine. It is the engine's fanout.Carrier.
+// A member is a simulated node with its query engine. It is the engine's engine.Carrier.
 type member struct {
 	*node
 	*overlay.Cache
 	f      *fleet
-	engine *fanout.Engine
+	engine *engine.Engine
 	finder *lookup.Finder
 	record *view.Contact
 	used   map[pki.ID]time.Time // connections for queries
@@ -86,7 +87,7 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 		m = &member{node: n, f: f, used: map[pki.ID]time.Time{}}
 		m.Cache = overlay.NewCache(m.loop)
 		directory := lookup.NewDirectory(m.Cache, f.verify, nil)
-		m.engine = fanout.New(fanout.Config{
+		m.engine = engine.New(engine.Config{
 			ID: n.id, Carrier: m, Random: rand.New(rand.NewPCG(uint64(n.index), 3)), IDs: crand.Reader, Directory: directory,
 		})
 		m.finder = lookup.NewFinder(directory, m.engine, m.loop)
@@ -150,13 +151,13 @@ func (m *member) loop(_ context.Context, do func(time.Time, *gossip.Machine)) (e
 	return err
 }
 
-func (m *member) Peers() []fanout.Peer { return nil }
+func (m *member) Peers() []engine.Peer { return nil }
 func (m *member) Warm(pki.ID) bool     { return true }
 func (m *member) Links() []fanout.Link { return nil }
 func (m *member) Name() string         { return m.name }
 
 // Ask carries a request and its response through the wire format.
-func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted func(bool)) (fanout.Response, error) {
+func (m *member) Ask(ctx context.Context, to pki.ID, r engine.Request, accepted func(bool)) (engine.Response, error) {
 	m.f.calls.Add(1)
 	var peer *member
 	var delay time.Duration
@@ -175,16 +176,16 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	switch {
 	case silent:
 		<-ctx.Done()
-		return fanout.Response{}, ctx.Err()
+		return engine.Response{}, ctx.Err()
 	case down:
 		sleep(ctx, 2*delay)
-		return fanout.Response{}, errDown
+		return engine.Response{}, errDown
 	case cold && !sleep(ctx, 4*delay): // a new connection takes two round trips
-		return fanout.Response{}, ctx.Err()
+		return engine.Response{}, ctx.Err()
 	}
 	received, err := wire.Query(wire.EncodeQuery(r.Remaining()))
 	if err != nil || !sleep(ctx, delay) {
-		return fanout.Response{}, errors.Join(err, ctx.Err())
+		return engine.Response{}, errors.Join(err, ctx.Err())
 	}
 	// The peer learns of a cancellation only after the one-way delay.
 	remote, cancel := context.WithCancel(context.Background())
@@ -193,13 +194,13 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	seen := false
 	response, err := peer.engine.Serve(remote, m.id, received, func(duplicate bool) error { seen = duplicate; return nil })
 	if !sleep(ctx, delay) || err != nil {
-		return fanout.Response{}, errors.Join(err, ctx.Err())
+		return engine.Response{}, errors.Join(err, ctx.Err())
 	}
 	accepted(seen)
 	gathered := r.Gather()
 	for part := range wire.EncodeQueryAnswers(response) {
 		if err := wire.QueryAnswers(part, gathered); err != nil {
-			return fanout.Response{}, err
+			return engine.Response{}, err
 		}
 	}
 	return gathered.Response()

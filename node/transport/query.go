@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -23,13 +24,13 @@ import (
 
 // Queries handles the queries that arrive on the gossip port.
 type Queries interface {
-	Serve(ctx context.Context, from pki.ID, r fanout.Request, accepted func(seen bool) error) (fanout.Response, error)
+	Serve(ctx context.Context, from pki.ID, r engine.Request, accepted func(seen bool) error) (engine.Response, error)
 }
 
 const (
 	// maxQuery limits a Query request, the only message of g2g's own methods that may exceed
 	// MaxMessage.
-	maxQuery = fanout.MaxQuestion + fanout.MaxProof + 4<<10
+	maxQuery = fanout.MaxQuestion + engine.MaxProof + 4<<10
 	// maxSharedQuestion limits the payload of a flood on a gossip connection.
 	maxSharedQuestion = 16 << 10
 	// maxParts limits the response messages for one query. The largest valid result takes about
@@ -81,7 +82,7 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 
 var errUnread = status.Error(codes.DeadlineExceeded, "the answers were not read in time")
 
-func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fanout.Response) error {
+func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r engine.Response) error {
 	for answers := range wire.EncodeQueryAnswers(r) {
 		if err := stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: answers}}); err != nil {
 			return err
@@ -92,7 +93,7 @@ func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fa
 
 // sendInterim sends answers ahead of the rest of the response.
 func sendInterim(stream grpc.ServerStreamingServer[gossippb.QueryResponse], answers []fanout.Answer) error {
-	parts := slices.Collect(wire.EncodeQueryAnswers(fanout.Response{Answers: answers}))
+	parts := slices.Collect(wire.EncodeQueryAnswers(engine.Response{Answers: answers}))
 	parts[len(parts)-1].Interim = true
 	for _, part := range parts {
 		if err := stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: part}}); err != nil {
@@ -109,7 +110,7 @@ func sendInterim(stream grpc.ServerStreamingServer[gossippb.QueryResponse], answ
 // A handshake on every link would cost several times the CPU time. The trade-off is that the first large response
 // still shares the gossip connection. It moves at one small window per round trip, and on a slow link can briefly
 // make the peer unreachable.
-func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
+func (p *Pool) useFor(to pki.ID, r engine.Request) use {
 	if r.IsFind() {
 		return forGossip
 	}
@@ -126,12 +127,12 @@ func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
 }
 
 // Query sends a query to a peer and calls accepted when the peer acknowledges it.
-func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
+func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r engine.Request, accepted func(seen bool)) (engine.Response, error) {
 	u := p.useFor(to, r)
 	begun := time.Now()
 	conn, err := p.get(to, u, addresses)
 	if err != nil {
-		return fanout.Response{}, err
+		return engine.Response{}, err
 	}
 	acknowledged := false
 	response, err := p.askQuery(ctx, to, conn, r, func(seen bool) { acknowledged = true; accepted(seen) })
@@ -151,37 +152,37 @@ var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 
 // askQuery makes one attempt at a query on conn. It calls accepted at the acknowledgment, and then collects the
 // answers. The response is empty if the peer had already seen the query.
-func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
+func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r engine.Request, accepted func(seen bool), options ...grpc.CallOption) (engine.Response, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 
 	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
 		append(options, ownCodec, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
 	if err != nil {
-		return fanout.Response{}, err
+		return engine.Response{}, err
 	}
 
 	stream := &grpc.GenericClientStream[gossippb.QueryRequest, gossippb.QueryResponse]{ClientStream: raw}
 	// The remaining budget is computed only now, because NewStream may have waited for a connection. Send returns
 	// io.EOF if the stream has failed, and Recv then returns the reason.
 	if err := stream.Send(wire.EncodeQuery(r.Remaining())); err != nil && !errors.Is(err, io.EOF) {
-		return fanout.Response{}, err
+		return engine.Response{}, err
 	}
 
 	first, err := stream.Recv()
 	if status.Code(err) == codes.ResourceExhausted {
-		return fanout.Response{}, fmt.Errorf("%w: %w", fanout.ErrBusy, err)
+		return engine.Response{}, fmt.Errorf("%w: %w", fanout.ErrBusy, err)
 	}
 	if err != nil {
-		return fanout.Response{}, err
+		return engine.Response{}, err
 	}
 	if first.GetAccepted() == nil {
-		return fanout.Response{}, fmt.Errorf("send query: the peer did not acknowledge the query")
+		return engine.Response{}, fmt.Errorf("send query: the peer did not acknowledge the query")
 	}
 
 	accepted(first.GetAccepted().GetSeen())
 	if first.GetAccepted().GetSeen() {
-		return fanout.Response{}, nil
+		return engine.Response{}, nil
 	}
 	return p.gatherAnswers(ctx, to, stream, r)
 }
@@ -189,9 +190,9 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 // gatherAnswers reads the response to r. Whenever the peer marks a message as interim, it passes the response so far to the
 // function that ctx has for interim results.
 func (p *Pool) gatherAnswers(
-	ctx context.Context, to pki.ID, stream grpc.ServerStreamingClient[gossippb.QueryResponse], r fanout.Request,
-) (fanout.Response, error) {
-	_, report := interim.Take[fanout.Response](ctx)
+	ctx context.Context, to pki.ID, stream grpc.ServerStreamingClient[gossippb.QueryResponse], r engine.Request,
+) (engine.Response, error) {
+	_, report := interim.Take[engine.Response](ctx)
 	answers := r.Gather()
 	afterFull, warmed := false, false
 	reports := 0
@@ -201,17 +202,17 @@ func (p *Pool) gatherAnswers(
 			return answers.Response()
 		}
 		if err != nil {
-			return fanout.Response{}, err
+			return engine.Response{}, err
 		}
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
-			return fanout.Response{}, err
+			return engine.Response{}, err
 		}
 
 		if next.GetAnswers().GetInterim() && report != nil && reports < maxInterim {
 			reports++
 			soFar, err := answers.Response()
 			if err != nil {
-				return fanout.Response{}, err
+				return engine.Response{}, err
 			}
 			report(soFar)
 		}
@@ -227,7 +228,7 @@ func (p *Pool) gatherAnswers(
 		afterFull = !next.GetAnswers().GetInterim()
 	}
 
-	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
+	return engine.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }
 
 // Warm reports whether the application connection to a peer is established.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -18,16 +19,16 @@ import (
 const linkSize = 8 + 4
 
 // Query validates a query that a peer forwarded.
-func Query(pb *gossippb.QueryRequest) (r fanout.Request, err error) {
+func Query(pb *gossippb.QueryRequest) (r engine.Request, err error) {
 	defer reject(&r, &err, "read query")
-	if len(pb.GetId()) != len(fanout.ID{}) {
-		return r, fmt.Errorf("query ID is %d bytes long, expected %d", len(pb.GetId()), len(fanout.ID{}))
+	if len(pb.GetId()) != len(engine.ID{}) {
+		return r, fmt.Errorf("query ID is %d bytes long, expected %d", len(pb.GetId()), len(engine.ID{}))
 	}
-	r = fanout.Request{
+	r = engine.Request{
 		Query: fanout.Query{
 			Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Budget: microseconds(pb.GetBudgetUs()), Links: pb.GetLinks(),
 		},
-		ID: fanout.ID(pb.GetId()), Hops: int(pb.GetHops()), Room: int(min(pb.GetRoom(), fanout.MaxRoom)),
+		ID: engine.ID(pb.GetId()), Hops: int(pb.GetHops()), Room: int(min(pb.GetRoom(), engine.MaxRoom)),
 		All: pb.GetAll(), Direct: pb.GetDirect(), Proof: pb.GetProof(),
 	}
 	return r, r.Check()
@@ -40,7 +41,7 @@ func microseconds(n uint64) time.Duration {
 }
 
 // EncodeQuery is the inverse of Query.
-func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
+func EncodeQuery(r engine.Request) *gossippb.QueryRequest {
 	return &gossippb.QueryRequest{
 		Id: r.ID[:], Name: r.Name, Question: r.Question, Fanout: uint32(r.Fanout), BudgetUs: uint64(r.Budget.Microseconds()), //nolint:gosec // checked
 		Hops: uint32(r.Hops), Links: r.Links, Room: uint32(r.Room), //nolint:gosec // checked
@@ -49,8 +50,8 @@ func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 }
 
 // QueryAnswers validates one message of a peer's response to a query, and adds it to into.
-func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
-	into.LeaveOut(int(min(pb.GetLeftOut(), fanout.MaxLeftOut)))
+func QueryAnswers(pb *gossippb.QueryAnswers, into *engine.Gathering) error {
+	into.LeaveOut(int(min(pb.GetLeftOut(), engine.MaxLeftOut)))
 	for _, entry := range pb.GetAnswers() {
 		if err := addAnswer(entry, into); err != nil {
 			return fmt.Errorf("read answers: %w", err)
@@ -78,7 +79,7 @@ var coverages = map[gossippb.Coverage]fanout.Coverage{
 
 // addAnswer validates one answer and adds it to into. An entry without a node ID continues the body
 // of the previous answer.
-func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
+func addAnswer(pb *gossippb.QueryAnswer, into *engine.Gathering) error {
 	if len(pb.GetNode()) == 0 {
 		return into.Extend(pb.GetBody())
 	}
@@ -90,9 +91,9 @@ func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 	}
 	a.ID = pki.ID(pb.GetNode())
 	links := pb.GetLinks()
-	if len(links)%linkSize != 0 || len(links)/linkSize > fanout.MaxLinks {
+	if len(links)%linkSize != 0 || len(links)/linkSize > engine.MaxLinks {
 		return fmt.Errorf("invalid link list length %d: expected %d bytes per link and at most %d links",
-			len(links), linkSize, fanout.MaxLinks)
+			len(links), linkSize, engine.MaxLinks)
 	}
 	for ; len(links) > 0; links = links[linkSize:] {
 		latency := time.Duration(binary.BigEndian.Uint32(links[8:])) * time.Microsecond
@@ -103,10 +104,10 @@ func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 
 // EncodeQueryAnswers returns the messages of a response. There is only one if all answers fit. An answer
 // that does not fit continues in the next message.
-func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
+func EncodeQueryAnswers(r engine.Response) iter.Seq[*gossippb.QueryAnswers] {
 	return func(yield func(*gossippb.QueryAnswers) bool) {
 		pb := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)} //nolint:gosec // bounded
-		capacity := fanout.MaxBytes                              // remaining capacity of pb
+		capacity := engine.MaxBytes                              // remaining capacity of pb
 
 		for _, a := range r.Answers {
 			entry := encodeAnswer(a)
@@ -120,7 +121,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 						return
 					}
 					pb = &gossippb.QueryAnswers{}
-					capacity = fanout.MaxBytes
+					capacity = engine.MaxBytes
 				}
 
 				n := min(len(body), capacity-size)
@@ -143,7 +144,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 					return
 				}
 				pb = &gossippb.QueryAnswers{}
-				capacity = fanout.MaxBytes
+				capacity = engine.MaxBytes
 			}
 
 			pb.Members = append(pb.Members, entry)

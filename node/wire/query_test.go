@@ -13,20 +13,21 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // queryRequest returns a valid query.
-func queryRequest() fanout.Request {
-	return fanout.Request{
-		Query: fanout.Query{Name: "inventory", Question: []byte("apples"), Fanout: 3, Budget: 1500 * time.Millisecond, Links: true}, ID: fanout.ID{7}, Hops: 2, Room: fanout.MaxRoom,
+func queryRequest() engine.Request {
+	return engine.Request{
+		Query: fanout.Query{Name: "inventory", Question: []byte("apples"), Fanout: 3, Budget: 1500 * time.Millisecond, Links: true}, ID: engine.ID{7}, Hops: 2, Room: engine.MaxRoom,
 	}
 }
 
 // encoded returns the encoding of a response that fits in one message.
-func encoded(r fanout.Response) (pb *gossippb.QueryAnswers) {
+func encoded(r engine.Response) (pb *gossippb.QueryAnswers) {
 	for one := range EncodeQueryAnswers(r) {
 		if pb != nil {
 			panic("a second message")
@@ -37,11 +38,11 @@ func encoded(r fanout.Response) (pb *gossippb.QueryAnswers) {
 }
 
 // read assembles the response to a request from its messages, as the sender of the request would.
-func read(request fanout.Request, messages iter.Seq[*gossippb.QueryAnswers]) (fanout.Response, error) {
+func read(request engine.Request, messages iter.Seq[*gossippb.QueryAnswers]) (engine.Response, error) {
 	into := request.Gather()
 	for pb := range messages {
 		if err := QueryAnswers(pb, into); err != nil {
-			return fanout.Response{}, err
+			return engine.Response{}, err
 		}
 	}
 	return into.Response()
@@ -53,8 +54,8 @@ func only(pb *gossippb.QueryAnswers) iter.Seq[*gossippb.QueryAnswers] {
 }
 
 // response returns a valid response to queryRequest with two answers.
-func response() fanout.Response {
-	return fanout.Response{LeftOut: 3, Answers: []fanout.Answer{
+func response() engine.Response {
+	return engine.Response{LeftOut: 3, Answers: []fanout.Answer{
 		{ID: pki.ID{1}, Name: "ada", Hops: 2, Elapsed: 20 * time.Millisecond, Body: []byte("three"), Links: []fanout.Link{{Peer: [8]byte{2}, Latency: time.Millisecond}, {Peer: [8]byte{3}}}},
 		{ID: pki.ID{2}, Name: "bob", Hops: 3, Elapsed: time.Second, Error: "no", Unknown: true},
 	}}
@@ -121,27 +122,27 @@ func TestLargestAnswersFit(t *testing.T) {
 		"long":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: bytes.Repeat([]byte("0123456789"), 20_000), Error: strings.Repeat("a", fanout.MaxError)},
 		"full":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: make([]byte, fanout.MaxAnswer)},
 	} {
-		request := fanout.Request{Hops: 1, Room: fanout.MaxBytes}
+		request := engine.Request{Hops: 1, Room: engine.MaxBytes}
 		if len(a.Body) > shortBody {
-			request.Room = fanout.MaxRoom
+			request.Room = engine.MaxRoom
 		}
 		// Start with the maximum number of copies of the answer, and remove some until the response is within the limits.
-		var r fanout.Response
-		for i := range fanout.MaxAnswers {
+		var r engine.Response
+		for i := range engine.MaxAnswers {
 			a.ID = pki.ID{1, byte(i >> 8), byte(i)}
 			r.Answers = append(r.Answers, a)
 		}
 		for r.Check(request) != nil {
 			r.Answers = r.Answers[1:]
 		}
-		r.LeftOut = fanout.MaxLeftOut
+		r.LeftOut = engine.MaxLeftOut
 		messages, largest := 0, 0
 		for pb := range EncodeQueryAnswers(r) {
 			messages++
 			largest = max(largest, proto.Size(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: pb}}))
 		}
 		t.Logf("%s: %d answers in %d messages, of at most %d bytes", name, len(r.Answers), messages, largest)
-		splitNeedlessly := request.Room == fanout.MaxBytes && messages != 1
+		splitNeedlessly := request.Room == engine.MaxBytes && messages != 1
 		tooFewAnswers := len(r.Answers) < 3 // for a meaningful test
 		if largest >= MaxMessage || tooFewAnswers || splitNeedlessly {
 			t.Errorf("%s: got %d answers in %d messages of at most %d bytes, want 3 or more, below MaxMessage, split only above MaxBytes",

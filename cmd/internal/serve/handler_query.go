@@ -63,7 +63,7 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 
 	p := h.newProgram(entry, "query", withNewline(payload), "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
 		fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
-	p.answer = &headBuffer{limit: fanout.MaxAnswer + 1} // the extra byte lets fanout detect an answer that is too long
+	p.answer = &headBuffer{limit: fanout.MaxAnswer + 1} // the extra byte lets the node detect an answer that is too long
 	p.answerStderr = h.serf != nil
 	if sender, ok := node.SenderFrom(ctx); ok {
 		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String(), "G2G_EVENT_ROLES="+sender.Roles.String())

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
@@ -50,7 +50,7 @@ var (
 // A Finder looks up members for one node. It is safe for concurrent use.
 type Finder struct {
 	directory *Directory
-	engine    *fanout.Engine
+	engine    *engine.Engine
 	loop      overlay.Loop
 	partial   atomic.Bool // see Partial
 
@@ -95,7 +95,7 @@ type target struct {
 }
 
 // NewFinder returns a finder that sends its lookups through engine.
-func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
+func NewFinder(d *Directory, engine *engine.Engine, loop overlay.Loop) *Finder {
 	return &Finder{
 		directory: d, engine: engine, loop: loop,
 		members: newLane(), services: newLane(), recalling: make(chan struct{}, maxRecalling), raised: make(chan struct{}),
@@ -224,8 +224,8 @@ func (f *Finder) nearest(s *overlay.Snapshot, l wire.Lookup, limit int) []*view.
 }
 
 // peersOf returns the peers of a snapshot, which have RTTs and ranks, by ID.
-func peersOf(s *overlay.Snapshot) map[pki.ID]fanout.Peer {
-	peers := make(map[pki.ID]fanout.Peer, len(s.Peers))
+func peersOf(s *overlay.Snapshot) map[pki.ID]engine.Peer {
+	peers := make(map[pki.ID]engine.Peer, len(s.Peers))
 	for _, p := range s.Peers {
 		peers[p.ID] = p
 	}

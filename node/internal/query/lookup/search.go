@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -21,7 +22,7 @@ var rings = []struct {
 	radius int
 	budget time.Duration
 }{
-	{1, 400 * time.Millisecond}, {2, 700 * time.Millisecond}, {3, time.Second}, {fanout.MaxHops, 3 * time.Second},
+	{1, 400 * time.Millisecond}, {2, 700 * time.Millisecond}, {3, time.Second}, {engine.MaxHops, 3 * time.Second},
 }
 
 const (

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -54,7 +55,7 @@ type fleetMember struct {
 	condition condition
 	snapshot  *overlay.Snapshot
 	directory *Directory
-	engine    *fanout.Engine
+	engine    *engine.Engine
 }
 
 // newFleet returns size servers. Each has about six active peers, which are all that it lists. The first is healthy.
@@ -75,7 +76,7 @@ func newFleet(size int, random *rand.Rand, conditionOf func() condition) *fleet 
 
 		m.directory = NewDirectory(m, nil, nil)
 		m.directory.Examine = m.examine
-		m.engine = fanout.New(fanout.Config{
+		m.engine = engine.New(engine.Config{
 			ID: c.ID, Carrier: m, Directory: m, Random: rand.New(rand.NewPCG(uint64(i), 1)), IDs: rand.NewChaCha8([32]byte{}),
 		})
 		f.members = append(f.members, m)
@@ -116,7 +117,7 @@ func (m *fleetMember) list(peer *fleetMember) {
 	case left:
 		e.State = view.Left
 	default:
-		s.Peers = append(s.Peers, fanout.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true})
+		s.Peers = append(s.Peers, engine.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true})
 	}
 	s.Entries = append(s.Entries, e)
 	slices.SortFunc(s.Entries, func(a, b overlay.Entry) int { return a.ID.Compare(b.ID) })
@@ -135,7 +136,7 @@ func (m *fleetMember) examine(context.Context) (Examination, error) {
 }
 
 // List is the directory's, with the member's clock.
-func (m *fleetMember) List(ctx context.Context, question []byte) (fanout.Records, error) {
+func (m *fleetMember) List(ctx context.Context, question []byte) (engine.Records, error) {
 	records, err := m.directory.List(ctx, question)
 	if m.condition == clockAhead {
 		own := &records.Answers[0]
@@ -146,7 +147,7 @@ func (m *fleetMember) List(ctx context.Context, question []byte) (fanout.Records
 	return records, err
 }
 
-func (m *fleetMember) Find(ctx context.Context, question []byte, hops int) (fanout.Records, error) {
+func (m *fleetMember) Find(ctx context.Context, question []byte, hops int) (engine.Records, error) {
 	return m.directory.Find(ctx, question, hops)
 }
 
@@ -154,21 +155,21 @@ func (m *fleetMember) Get(context.Context) (*overlay.Snapshot, error) { return m
 func (m *fleetMember) Admissions(context.Context) (admissions.Log, error) {
 	return admissions.Log{}, nil
 }
-func (m *fleetMember) Peers() []fanout.Peer { return m.snapshot.Peers }
+func (m *fleetMember) Peers() []engine.Peer { return m.snapshot.Peers }
 func (m *fleetMember) Warm(pki.ID) bool     { return true }
 func (m *fleetMember) Links() []fanout.Link { return nil }
 func (m *fleetMember) Name() string         { return m.contact.Name }
 
-func (m *fleetMember) Neighborhood(context.Context) (*fanout.Neighborhood, error) {
+func (m *fleetMember) Neighborhood(context.Context) (*engine.Neighborhood, error) {
 	return &m.snapshot.Neighborhood, nil
 }
 
 // Ask delivers a request, and counts it and its response.
-func (m *fleetMember) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted func(bool)) (fanout.Response, error) {
+func (m *fleetMember) Ask(ctx context.Context, to pki.ID, r engine.Request, accepted func(bool)) (engine.Response, error) {
 	peer := m.fleet.byID[to]
 	if peer.condition == hung {
 		<-ctx.Done()
-		return fanout.Response{}, ctx.Err()
+		return engine.Response{}, ctx.Err()
 	}
 
 	time.Sleep(oneWay)

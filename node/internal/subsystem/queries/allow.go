@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
 	"github.com/g2g-net/g2g/node/internal/trust/replay"
@@ -25,7 +26,7 @@ import (
 )
 
 // Handle registers the handler for queries with the given name, from the members that list allows.
-func (q *Queries) Handle(name string, list config.AllowList, h fanout.Handler) error {
+func (q *Queries) Handle(name string, list config.AllowList, h engine.Handler) error {
 	if err := membership.CheckList(list); err != nil {
 		return fmt.Errorf("handler for query %q: %w", name, err)
 	}
@@ -48,8 +49,8 @@ func (q *Queries) Handle(name string, list config.AllowList, h fanout.Handler) e
 
 // SetHandlers makes h the handler for each query name in lists, guarded by that name's allow list. It removes the
 // handlers that the previous call registered.
-func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handler) error {
-	handlers := map[string]fanout.Handler{}
+func (q *Queries) SetHandlers(lists map[string]config.AllowList, h engine.Handler) error {
+	handlers := map[string]engine.Handler{}
 	for name, list := range lists {
 		if err := membership.CheckList(list); err != nil {
 			return fmt.Errorf("handler for query %q: %w", name, err)
@@ -75,7 +76,7 @@ func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handle
 }
 
 // guarded returns a handler that logs the sender and calls h, unless check fails. It returns nil if h is nil.
-func (q *Queries) guarded(name string, h fanout.Handler, check func(context.Context) error) fanout.Handler {
+func (q *Queries) guarded(name string, h engine.Handler, check func(context.Context) error) engine.Handler {
 	if h == nil {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 	sender, _ := ctx.Value(senderKey{}).(querySender)
 	switch {
 	case sender.signed == nil:
-		return fanout.ErrUnsigned
+		return engine.ErrUnsigned
 	case sender.chain == nil: // verify drops the chain if the time of the signature is out of range
 		return replay.ErrExpired
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -26,7 +27,7 @@ const (
 
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
 func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
-	query := fanout.Query{Name: fanout.Forget, Budget: forgetBudget}
+	query := fanout.Query{Name: engine.Forget, Budget: forgetBudget}
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}

@@ -2,7 +2,7 @@
 // finds the members that package naming chooses among, looks up members beyond the view, and implements
 // "g2g forget".
 //
-// It must not route queries, which package fanout does, or run searches, which package lookup does.
+// It must not route queries, which package engine does, or run searches, which package lookup does.
 // It must not import another subsystem.
 package queries
 
@@ -26,6 +26,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -46,17 +47,17 @@ type Config struct {
 	Events   *eventlog.Log
 	Log      *slog.Logger
 	Settings func() *config.Config
-	Tags     fanout.Tagged
+	Tags     engine.Tagged
 	Random   io.Reader
 	NewRand  func() (*rand.Rand, error)
 	Examine  func(context.Context) (lookup.Examination, error) // see lookup.Directory
 }
 
-// Queries connects the query engine to a node. It implements [fanout.Carrier], [fanout.Overlay] and
-// [fanout.Authenticator], and is safe for concurrent use.
+// Queries connects the query engine to a node. It implements [engine.Carrier], [engine.Overlay] and
+// [engine.Authenticator], and is safe for concurrent use.
 type Queries struct {
 	Config
-	Engine *fanout.Engine
+	Engine *engine.Engine
 	Cache  *overlay.Cache
 
 	finder     *lookup.Finder
@@ -88,12 +89,12 @@ func New(cfg Config) (*Queries, error) {
 	directory.RolesOf = q.Self.RolesOf
 	directory.Examine = q.Examine
 	directory.Restored = !q.Dir.RestoredAt().IsZero()
-	q.Engine = fanout.New(fanout.Config{
+	q.Engine = engine.New(engine.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
 		Authenticator: q, AwaitLeave: q.awaitLeave,
 	})
 	q.finder = lookup.NewFinder(directory, q.Engine, q.Self.DoWithOrder)
-	return q, q.Engine.Handle(fanout.Forget, q.answerForget)
+	return q, q.Engine.Handle(engine.Forget, q.answerForget)
 }
 
 // Hooks discards the cached peers as soon as they are outdated.

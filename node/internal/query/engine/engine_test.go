@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -30,7 +31,7 @@ func TestQueriesReachTheNetwork(t *testing.T) {
 			}
 			const budget = 800 * time.Millisecond
 			began := time.Now()
-			r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Fanout: 4, Budget: budget})
+			r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), fanout.Query{Fanout: 4, Budget: budget})
 			if took := time.Since(began); err != nil || took > budget {
 				t.Errorf("Query returned %v after %s, want success within %s", err, took, budget)
 			}
@@ -83,7 +84,7 @@ func TestSlowPeersAreHedged(t *testing.T) {
 		for i := range asker.peers {
 			asker.peers[i].Rank = 0 // one group: the order is not rotated
 		}
-		r, err := asker.engine.Query(context.Background(), Query{Fanout: 3, Budget: time.Second})
+		r, err := asker.engine.Query(context.Background(), fanout.Query{Fanout: 3, Budget: time.Second})
 		// The answers come from the asker, from the third peer and from the two substitutes.
 		if err != nil || len(r.Answers) != 4 || r.Asked != 5 || r.Instead != 2 || r.Failed != 2 {
 			t.Fatalf("got %v, %+v; want 4 answers, 5 asked, 2 substituted and 2 failed", err, r)
@@ -131,7 +132,7 @@ func TestTimeoutShrinksWithEachHop(t *testing.T) {
 			clear(left)
 			w.mu.Unlock()
 			began := time.Now()
-			r, err := a.engine.Query(context.Background(), Query{Name: "left", Budget: budget})
+			r, err := a.engine.Query(context.Background(), fanout.Query{Name: "left", Budget: budget})
 			w.mu.Lock()
 			got := fmt.Sprint(left, " ", len(r.Answers))
 			w.mu.Unlock()
@@ -153,7 +154,7 @@ func TestSlowHandlers(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		r, err := e.Query(context.Background(), Query{Name: "slow", Budget: 50 * time.Millisecond})
+		r, err := e.Query(context.Background(), fanout.Query{Name: "slow", Budget: 50 * time.Millisecond})
 		if n, _ := e.runningQueries(); err != nil || len(r.Answers) != 0 || n != 1 {
 			t.Errorf("got %v, %+v with %d queries running; want no answers and 1 running", err, r, n)
 		}
@@ -169,10 +170,10 @@ func TestSlowHandlers(t *testing.T) {
 func TestHandlerErrorsAndRegistration(t *testing.T) {
 	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
-		for name, answer := range map[string]string{"error": "", "long": strings.Repeat("a", MaxAnswer+1), "good": "yes"} {
+		for name, answer := range map[string]string{"error": "", "long": strings.Repeat("a", fanout.MaxAnswer+1), "good": "yes"} {
 			if err := e.Handle(name, func(context.Context, []byte) ([]byte, error) {
 				if answer == "" {
-					return nil, errors.New("no\xff" + strings.Repeat("o", 2*MaxError))
+					return nil, errors.New("no\xff" + strings.Repeat("o", 2*fanout.MaxError))
 				}
 				return []byte(answer), nil
 			}); err != nil {
@@ -180,18 +181,18 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 			}
 		}
 		// The error is cut to MaxError bytes, and then loses its one invalid byte.
-		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", MaxError-3), "long": "answer exceeds the size limit", "good": "yes"} {
-			r, err := e.Query(context.Background(), Query{Name: name})
+		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", fanout.MaxError-3), "long": "answer exceeds the size limit", "good": "yes"} {
+			r, err := e.Query(context.Background(), fanout.Query{Name: name})
 			if err != nil || len(r.Answers) != 1 || r.Answers[0].Error+string(r.Answers[0].Body) != want {
 				t.Errorf("%s: got %v, %+v; want one answer with %q", name, err, r, want)
 			}
 		}
-		if r, err := e.Query(context.Background(), Query{Name: "none"}); err != nil || len(r.Answers) != 0 {
+		if r, err := e.Query(context.Background(), fanout.Query{Name: "none"}); err != nil || len(r.Answers) != 0 {
 			t.Errorf("query without a handler: got %v, %+v; want no error and no answers", err, r)
 		}
 		for want, err := range map[string]error{
-			`handle query: name "a b": must contain only letters, digits, hyphens, dots, underscores and colons`: e.Handle("a b", e.handlers[Who]),
-			`handle query "who": a handler is already registered`:                                                e.Handle(Who, e.handlers[Who]),
+			`handle query: name "a b": must contain only letters, digits, hyphens, dots, underscores and colons`: e.Handle("a b", e.handlers[fanout.Who]),
+			`handle query "who": a handler is already registered`:                                                e.Handle(fanout.Who, e.handlers[fanout.Who]),
 			`handle query "x": handler is nil`:                                                                   e.Handle("x", nil),
 		} {
 			if err == nil || err.Error() != want {
@@ -199,12 +200,12 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 			}
 		}
 		// Three handlers are already registered above. Fill the remaining slots.
-		for i := range MaxHandlers - 3 {
-			if err := e.Handle(fmt.Sprint("h", i), e.handlers[Who]); err != nil {
+		for i := range fanout.MaxHandlers - 3 {
+			if err := e.Handle(fmt.Sprint("h", i), e.handlers[fanout.Who]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := e.Handle("more", e.handlers[Who]); err == nil || !strings.Contains(err.Error(), "too many handlers (limit 64)") {
+		if err := e.Handle("more", e.handlers[fanout.Who]); err == nil || !strings.Contains(err.Error(), "too many handlers (limit 64)") {
 			t.Errorf("got %v, want \"too many handlers\"", err)
 		}
 	})
@@ -214,21 +215,21 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 func TestInvalidQueriesAreRefused(t *testing.T) {
 	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
-		for want, q := range map[string]Query{
+		for want, q := range map[string]fanout.Query{
 			`invalid query: query name "A/b": must contain only letters, digits, hyphens, dots, underscores and colons`: {Name: "A/b"},
 			"invalid query: fan-out -1 is out of range (1 to 16)":                                                       {Fanout: -1},
 			"invalid query: fan-out 17 is out of range (1 to 16)":                                                       {Fanout: 17},
 			"invalid query: timeout -1ns is out of range (must be positive and at most 30s)":                            {Budget: -1},
 			"invalid query: timeout 31s is out of range (must be positive and at most 30s)":                             {Budget: 31 * time.Second},
-			"invalid query: payload is too large: 65537 bytes (limit 65536)":                                            {Question: make([]byte, MaxQuestion+1)},
+			"invalid query: payload is too large: 65537 bytes (limit 65536)":                                            {Question: make([]byte, fanout.MaxQuestion+1)},
 		} {
-			if _, err := e.Query(context.Background(), q); !errors.Is(err, ErrQuery) || err.Error() != want {
+			if _, err := e.Query(context.Background(), q); !errors.Is(err, fanout.ErrQuery) || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
 		expired, cancel := context.WithTimeout(context.Background(), -time.Second)
 		defer cancel()
-		if _, err := e.Query(expired, Query{}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := e.Query(expired, fanout.Query{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("with an expired context: got %v, want context.DeadlineExceeded", err)
 		}
 	})

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -46,7 +47,7 @@ func TestLongQueries(t *testing.T) {
 			}
 		}
 		question := bytes.Repeat([]byte("1234"), 1536)
-		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "nearest", Question: question})
+		r, err := nodes[0].engine.Query(context.Background(), fanout.Query{Name: "nearest", Question: question})
 		if err != nil || len(r.Answers) != 3 || r.LeftOut != 0 {
 			t.Fatalf("error %v: got %d answers and %d left out, want 3 and 0", err, len(r.Answers), r.LeftOut)
 		}
@@ -69,11 +70,11 @@ func TestLongQueries(t *testing.T) {
 func TestMemoryForAnswers(t *testing.T) {
 	inWorld(t, layout{nodes: 1}, func(w *world) {
 		a := w.nodes[w.ids[0]]
-		a.answerFindWith(t, MaxAnswer)
+		a.answerFindWith(t, fanout.MaxAnswer)
 		id := byte(0)
 		serve := func(ctx context.Context, from pki.ID) (answers, leftOut int) {
 			id++
-			r := Request{Query: Query{Name: "find", Fanout: 3, Budget: time.Second}, ID: ID{id}, Hops: 1, Room: MaxRoom}
+			r := Request{Query: fanout.Query{Name: "find", Fanout: 3, Budget: time.Second}, ID: ID{id}, Hops: 1, Room: MaxRoom}
 			out, err := a.engine.Serve(ctx, from, r, func(bool) error { return nil })
 			if err != nil {
 				t.Fatal(err)
@@ -84,14 +85,14 @@ func TestMemoryForAnswers(t *testing.T) {
 		sending, finishSending := context.WithCancel(context.Background())
 		// One member asks for twice its share.
 		fit := 0
-		for range 2 * MaxHeldPeer / MaxAnswer {
+		for range 2 * MaxHeldPeer / fanout.MaxAnswer {
 			answers, leftOut := serve(sending, pki.ID{7})
 			fit += answers
 			if answers+leftOut != 1 {
 				t.Errorf("got %d answers and %d left out, want 1 in all", answers, leftOut)
 			}
 		}
-		if held := a.engine.heldBytes(); fit == 0 || held > MaxHeldPeer || held < MaxHeldPeer-2*MaxAnswer {
+		if held := a.engine.heldBytes(); fit == 0 || held > MaxHeldPeer || held < MaxHeldPeer-2*fanout.MaxAnswer {
 			t.Errorf("%d answers fit and %d bytes are held, want just under %d", fit, held, MaxHeldPeer)
 		}
 		if answers, _ := serve(sending, pki.ID{8}); answers != 1 {
@@ -99,11 +100,11 @@ func TestMemoryForAnswers(t *testing.T) {
 		}
 		// Many members together ask for twice the node's limit.
 		for peer := range byte(2 * MaxHeld / MaxHeldPeer) {
-			for range MaxHeldPeer / MaxAnswer {
+			for range MaxHeldPeer / fanout.MaxAnswer {
 				serve(sending, pki.ID{9, peer})
 			}
 		}
-		if held := a.engine.heldBytes(); held > MaxHeld || held < MaxHeld-2*MaxAnswer {
+		if held := a.engine.heldBytes(); held > MaxHeld || held < MaxHeld-2*fanout.MaxAnswer {
 			t.Errorf("%d bytes are held for all members, want just under %d", held, MaxHeld)
 		}
 		finishSending()
@@ -128,8 +129,8 @@ func TestGathering(t *testing.T) {
 		free -= n
 		return true
 	}}
-	answer := func(n byte, body int) Answer {
-		return Answer{ID: pki.ID{n}, Name: "a", Hops: 1, Body: make([]byte, body)}
+	answer := func(n byte, body int) fanout.Answer {
+		return fanout.Answer{ID: pki.ID{n}, Name: "a", Hops: 1, Body: make([]byte, body)}
 	}
 	free = 10_000
 	g := request.Gather()

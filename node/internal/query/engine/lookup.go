@@ -1,8 +1,10 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
 )
 
 // Names of the built-in queries that look up members.
@@ -25,10 +27,10 @@ type Directory interface {
 // Records is what one node contributes to a lookup. The ID and Name of each answer identify the
 // member that it describes, so relays can merge what several nodes know about the same member.
 type Records struct {
-	Answers []Answer
+	Answers []fanout.Answer
 
 	// Rank validates an answer. Of two valid answers about one member, the higher rank is kept.
-	Rank func(Answer) (rank uint64, valid bool)
+	Rank func(fanout.Answer) (rank uint64, valid bool)
 
 	// Throttled prevents this node from forwarding the query.
 	Throttled bool
@@ -36,14 +38,14 @@ type Records struct {
 
 // Find searches the nodes within radius hops and returns as soon as one of them has an answer. If
 // there is none, the result's Coverage says whether all of those nodes were searched.
-func (e *Engine) Find(ctx context.Context, question []byte, radius int, budget time.Duration) (Result, error) {
-	q := Query{Name: findQuery, Question: question, Fanout: DefaultFanout, Budget: budget}
+func (e *Engine) Find(ctx context.Context, question []byte, radius int, budget time.Duration) (fanout.Result, error) {
+	q := fanout.Query{Name: findQuery, Question: question, Fanout: DefaultFanout, Budget: budget}
 	return e.start(ctx, Request{Query: q, Hops: MaxHops - radius, Room: MaxBytes})
 }
 
 // List collects the records of every member.
-func (e *Engine) List(ctx context.Context, question []byte, budget time.Duration) (Result, error) {
-	q := Query{Name: listQuery, Question: question, Fanout: DefaultFanout, Budget: budget}
+func (e *Engine) List(ctx context.Context, question []byte, budget time.Duration) (fanout.Result, error) {
+	q := fanout.Query{Name: listQuery, Question: question, Fanout: DefaultFanout, Budget: budget}
 	return e.start(ctx, Request{Query: q, Room: MaxRoom, All: true})
 }
 

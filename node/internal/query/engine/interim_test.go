@@ -1,10 +1,11 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/interim"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -16,7 +17,7 @@ func TestReportsHoldOnlyFinalAnswers(t *testing.T) {
 		origin, forger, victim := w.nodes[w.ids[0]], w.nodes[w.ids[1]], w.nodes[w.ids[2]]
 		forger.peers, victim.peers = nil, nil
 		forger.forges = func(r Request, out Response) Response {
-			out.Answers = append(out.Answers, Answer{ID: victim.id, Name: "n2", Hops: r.Hops + 1, Body: []byte("forged")})
+			out.Answers = append(out.Answers, fanout.Answer{ID: victim.id, Name: "n2", Hops: r.Hops + 1, Body: []byte("forged")})
 			return out
 		}
 		testutil.NoError(t, victim.engine.Handle("load", func(ctx context.Context, _ []byte) ([]byte, error) {
@@ -24,18 +25,18 @@ func TestReportsHoldOnlyFinalAnswers(t *testing.T) {
 			return []byte("real"), nil
 		}))
 		testutil.NoError(t, origin.engine.Handle("load", func(ctx context.Context, _ []byte) ([]byte, error) {
-			if _, report := interim.Take[[]Answer](ctx); report != nil {
+			if _, report := interim.Take[[]fanout.Answer](ctx); report != nil {
 				t.Error("the handler's context leads to the query's reports")
 			}
 			return []byte("own"), nil
 		}))
 		var reported []string
-		ctx := interim.With(context.Background(), func(answers []Answer) {
+		ctx := interim.With(context.Background(), func(answers []fanout.Answer) {
 			for _, a := range answers {
 				reported = append(reported, string(a.Body))
 			}
 		})
-		r, err := origin.engine.Query(ctx, Query{Name: "load"})
+		r, err := origin.engine.Query(ctx, fanout.Query{Name: "load"})
 		if err != nil || len(r.Answers) != 2 {
 			t.Errorf("got %d answers and %v, want 2", len(r.Answers), err)
 		}

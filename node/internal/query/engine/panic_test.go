@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
 )
 
@@ -48,7 +49,7 @@ func TestHandlersThatPanic(t *testing.T) {
 					}
 				}
 				began := time.Now()
-				r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "first"})
+				r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), fanout.Query{Name: "first"})
 				if err != nil || time.Since(began) > 100*time.Millisecond {
 					t.Errorf("Query returned %v after %s, want success within 100ms", err, time.Since(began))
 				}
@@ -89,7 +90,7 @@ func TestHandlerBuffersAreNotShared(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "own", Question: []byte("what")})
+		r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), fanout.Query{Name: "own", Question: []byte("what")})
 		if err != nil || len(r.Answers) != 3 {
 			t.Fatalf("got %v, %+v; want 3 answers", err, r)
 		}
@@ -108,25 +109,8 @@ func TestErrorWithoutTextIsAnError(t *testing.T) {
 		if err := e.Handle("mute", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("") }); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := e.Query(context.Background(), Query{Name: "mute"}); err != nil || len(r.Answers) != 1 || r.Answers[0].Error == "" {
+		if r, err := e.Query(context.Background(), fanout.Query{Name: "mute"}); err != nil || len(r.Answers) != 1 || r.Answers[0].Error == "" {
 			t.Errorf("got %v, %+v; want one answer with an error", err, r)
 		}
 	})
-}
-
-// If one answer makes the caller's read or merge function panic, the other answers are still merged.
-func TestMergeRecoversFromPanics(t *testing.T) {
-	// The empty body of b makes read panic, and the "x" of c makes sum panic.
-	r := Result{Answers: []Answer{{Name: "a", Body: []byte("1")}, {Name: "b"}, {Name: "c", Body: []byte("x")}, {Name: "d", Body: []byte("2")}}}
-	read := func(a Answer) (byte, error) { return a.Body[0], nil }
-	sum := func(before, next byte) byte {
-		if next == 'x' {
-			panic("no digit")
-		}
-		return before + next - '0'
-	}
-	value, merged, err := Merge(r, read, sum)
-	if value != '3' || merged != 2 || err == nil || !strings.Contains(err.Error(), "index out of range") || !strings.Contains(err.Error(), "no digit") {
-		t.Errorf("got %c from %d answers, error %v; want 3 from 2, and both panics in the error", value, merged, err)
-	}
 }

@@ -1,4 +1,12 @@
-package fanout
+// Package engine routes queries and collects their answers. Package fanout has the types that programs see.
+//
+// In a small network, the originating node sends a query to each member directly. In a large one, every
+// node runs its handler and forwards the query to its active peers. A query with an explicit fan-out
+// samples the network instead. Every query has a random ID, by which nodes recognize duplicates.
+//
+// The package owns the routing, limits and coverage of queries. It must not open connections or
+// read the state machine: it reaches peers through a [Carrier].
+package engine
 
 import (
 	"cmp"
@@ -9,9 +17,12 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -60,16 +71,16 @@ type Engine struct {
 	by       map[pki.ID]load // by sender
 }
 
-// New returns an engine with the built-in [Who] handler registered.
+// New returns an engine with the built-in [fanout.Who] handler registered.
 func New(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, panics: panics.New(cfg.Log), handlers: map[string]Handler{}, seen: newSeen(), by: map[pki.ID]load{}}
-	e.handlers[Who] = func(context.Context, []byte) ([]byte, error) { return nil, nil }
+	e.handlers[fanout.Who] = func(context.Context, []byte) ([]byte, error) { return nil, nil }
 	return e
 }
 
-// Handle registers h as the handler for queries with the given name. The name is [AnyName], or
+// Handle registers h as the handler for queries with the given name. The name is [fanout.AnyName], or
 // one that [pki.EncodeMessageName] accepts. Handle returns an error if the name is invalid or in
-// use, if h is nil, or if [MaxHandlers] handlers are already registered.
+// use, if h is nil, or if [fanout.MaxHandlers] handlers are already registered.
 func (e *Engine) Handle(name string, h Handler) error {
 	return e.Replace(nil, map[string]Handler{name: h})
 }
@@ -82,7 +93,7 @@ func (e *Engine) Replace(old []string, next map[string]Handler) error {
 	defer e.mu.Unlock()
 	handlers := maps.Clone(e.handlers)
 	for _, name := range old {
-		if key, err := keyOf(name); err == nil && name != Who && name != Forget {
+		if key, err := keyOf(name); err == nil && name != fanout.Who && name != Forget {
 			delete(handlers, key)
 		}
 	}
@@ -97,7 +108,7 @@ func (e *Engine) Replace(old []string, next map[string]Handler) error {
 
 // keyOf returns the key in Engine.handlers for a handler's name.
 func keyOf(name string) (string, error) {
-	if name == AnyName {
+	if name == fanout.AnyName {
 		return name, nil
 	}
 	return pki.EncodeMessageName(name)
@@ -118,8 +129,8 @@ func register(handlers map[string]Handler, name string, h Handler) error {
 		return fmt.Errorf("handle query %q: handler is nil", name)
 	case handlers[key] != nil || name == tagged || name == signed || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
-	case len(handlers)-builtIn >= MaxHandlers:
-		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
+	case len(handlers)-builtIn >= fanout.MaxHandlers:
+		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, fanout.MaxHandlers)
 	}
 	handlers[key] = h
 	return nil
@@ -129,33 +140,33 @@ func register(handlers map[string]Handler, name string, h Handler) error {
 // expires. The result's Coverage says whether it is complete. An incomplete result is not an error,
 // with these exceptions, which return the partial result too:
 //
-//   - [ErrBusy], if the query could not finish in time because a node was overloaded;
+//   - [fanout.ErrBusy], if the query could not finish in time because a node was overloaded;
 //   - the context's error, if ctx is done first.
-func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
+func (e *Engine) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
 	all := q.Fanout == 0
-	q, err := q.normalize()
+	q, err := normalize(q)
 	if err != nil {
-		return Result{}, err
+		return fanout.Result{}, err
 	}
 	return e.start(ctx, Request{Query: q, Room: MaxRoom, All: all})
 }
 
 // start runs a request that originates here. If the node is busy, it waits within the budget.
-func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
+func (e *Engine) start(ctx context.Context, r Request) (fanout.Result, error) {
 	began := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
 		r.Budget = min(r.Budget, deadline.Sub(began))
 		if r.Budget <= 0 {
-			return Result{}, context.DeadlineExceeded
+			return fanout.Result{}, context.DeadlineExceeded
 		}
 	}
 
 	if _, err := io.ReadFull(e.cfg.IDs, r.ID[:]); err != nil {
-		return Result{}, fmt.Errorf("generate query ID: %w", err)
+		return fanout.Result{}, fmt.Errorf("generate query ID: %w", err)
 	}
 	r, err := e.sign(r)
 	if err != nil {
-		return Result{}, err
+		return fanout.Result{}, err
 	}
 
 	// begin fails only with ErrBusy. Retry for as long as the budget outlasts the next pause.
@@ -163,25 +174,25 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	waited := err != nil
 	for pause := firstPause; err != nil; {
 		if time.Since(began)+2*pause >= r.Budget || !backOff(ctx, &pause) {
-			return Result{}, joinErrors(err, ctx.Err())
+			return fanout.Result{}, joinErrors(err, ctx.Err())
 		}
 		w, err = e.begin(ctx, e.cfg.ID, r, began)
 	}
 	if w == nil {
-		return Result{}, errors.New("generate query ID: the random source repeated an ID")
+		return fanout.Result{}, errors.New("generate query ID: the random source repeated an ID")
 	}
 	defer w.end()
 	defer w.free()
 
-	w.answers = answerSet{maxCount: MaxMembers, maxBytes: maxResultBytes}
+	w.answers = answerSet{maxCount: fanout.MaxMembers, maxBytes: maxResultBytes}
 	w.run()
 	result := w.result()
-	return result, joinErrors(result.overload(waited), ctx.Err())
+	return result, joinErrors(overload(result, waited), ctx.Err())
 }
 
 // Serve processes a request from a peer. It first acknowledges the request by calling the accepted
 // callback, passing true if this node has already seen the query. For a new query, Serve then
-// collects answers within the request's budget. It returns [ErrBusy], without an acknowledgment, if
+// collects answers within the request's budget. It returns [fanout.ErrBusy], without an acknowledgment, if
 // too many queries are running.
 //
 // The answers count toward [MaxHeld] until ctx is done. Cancel ctx once the response has been sent.
@@ -205,6 +216,21 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 		context.AfterFunc(ctx, w.free)
 	}
 	return w.response(), nil
+}
+
+// overload returns ErrBusy if the result is partial because of overload. Waited says whether the query had to wait for
+// the local node.
+func overload(r fanout.Result, waited bool) error {
+	const maxNamed = 5
+	busy := func(m fanout.Member) bool { return m.Reason == fanout.Busy }
+	switch {
+	case r.Coverage != fanout.Partial, !waited && !slices.ContainsFunc(r.Missed, busy):
+		return nil
+	case len(r.Missed) == 0:
+		return fmt.Errorf("%w: part of the result did not arrive in time or exceeded a size limit", fanout.ErrBusy)
+	}
+	names := lists.Map(r.Missed, func(m fanout.Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
+	return fmt.Errorf("%w: missed %s", fanout.ErrBusy, lists.JoinFirst(names, maxNamed))
 }
 
 // joinErrors combines two errors, either of which may be nil, on one line.

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -87,9 +88,9 @@ func (a *node) Peers() []Peer {
 }
 
 func (a *node) Warm(pki.ID) bool { return true }
-func (a *node) Links() (l []Link) {
+func (a *node) Links() (l []fanout.Link) {
 	for _, p := range a.peers {
-		l = append(l, Link{Peer: [8]byte(p.ID[:8]), Latency: p.Distance})
+		l = append(l, fanout.Link{Peer: [8]byte(p.ID[:8]), Latency: p.Distance})
 	}
 	return l
 }

@@ -1,9 +1,10 @@
-package fanout
+package engine
 
 import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,7 +34,7 @@ func (w *work) reportTicks() (ticks <-chan time.Time, stop func()) {
 
 // reportAnswers reports the final answers that it has not reported before, if there are any.
 func (w *work) reportAnswers() {
-	var answers []Answer
+	var answers []fanout.Answer
 	for i, a := range w.answers.answers {
 		if !w.reported[a.ID] && w.isFinal(a.ID, w.answers.ranks[i]) {
 			w.reported[a.ID] = true
@@ -56,9 +57,9 @@ func (w *work) isFinal(id pki.ID, rank uint64) bool {
 }
 
 // unreported returns the answers that no report has included.
-func (w *work) unreported() []Answer {
+func (w *work) unreported() []fanout.Answer {
 	if len(w.reported) == 0 {
 		return w.answers.answers
 	}
-	return slices.DeleteFunc(slices.Clone(w.answers.answers), func(a Answer) bool { return w.reported[a.ID] })
+	return slices.DeleteFunc(slices.Clone(w.answers.answers), func(a fanout.Answer) bool { return w.reported[a.ID] })
 }

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -77,7 +78,7 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 			}
 			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Active: active[link]}
 			if random.Float64() < f.late {
-				p.Skip = Late
+				p.Skip = fanout.Late
 			} else {
 				a.peers = append(a.peers, p)
 			}
@@ -108,7 +109,7 @@ func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults)
 	if err := a.engine.Handle("ask", func(context.Context, []byte) ([]byte, error) {
 		calls.Add(1)
 		if slow {
-			time.Sleep(MaxBudget)
+			time.Sleep(fanout.MaxBudget)
 		}
 		if fails {
 			return nil, errors.New("failed")
@@ -123,10 +124,10 @@ func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults)
 // partition, whatever the size of the network and whatever fails (M13, M17).
 func TestCompleteMeansEveryMember(t *testing.T) {
 	testenv.Medium(t)
-	outcomes := map[Coverage]int{}
+	outcomes := map[fanout.Coverage]int{}
 	for seed := range uint64(300) {
 		testutil.Bubble(t, func(t *testing.T) {
-			defer time.Sleep(2 * MaxBudget) // until the slow handlers have returned
+			defer time.Sleep(2 * fanout.MaxBudget) // until the slow handlers have returned
 			random := rand.New(rand.NewPCG(seed, 32))
 			size := 2 + random.IntN([]int{6, 30, 120}[seed%3])
 			// Each kind of fault is usually absent, and otherwise rare or frequent.
@@ -138,7 +139,7 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 			viewSize := []int{8, 256}[random.IntN(2)]
 			sides := 1 + random.IntN(4)/3 // one network in four is partitioned
 			n := newNetwork(t, random, size, viewSize, sides, f)
-			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "ask"})
+			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), fanout.Query{Name: "ask"})
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
@@ -148,28 +149,28 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 			}
 		})
 	}
-	if min(outcomes[Complete], outcomes[Partial], outcomes[Unknown]) < 10 {
+	if min(outcomes[fanout.Complete], outcomes[fanout.Partial], outcomes[fanout.Unknown]) < 10 {
 		t.Errorf("the seeds do not exercise every coverage: %v", outcomes)
 	}
 }
 
 // violations lists the ways in which a result contradicts what happened in the network.
-func (n *network) violations(r Result, f faults) (out []string) {
+func (n *network) violations(r fanout.Result, f faults) (out []string) {
 	for _, id := range n.ids {
-		isThisNode := func(m Member) bool { return m.ID == id }
+		isThisNode := func(m fanout.Member) bool { return m.ID == id }
 		name, calls := n.nodes[id].Name(), n.handles[id]
 		reached, missed := slices.ContainsFunc(r.Reached, isThisNode), slices.ContainsFunc(r.Missed, isThisNode)
-		answered := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.ID == id })
+		answered := slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return a.ID == id })
 		reachable := n.side[id] == 0 && !n.hung[id]
 		for text, violated := range map[string]bool{
-			"is missing":                     r.Coverage == Complete && reachable && !reached,
+			"is missing":                     r.Coverage == fanout.Complete && reachable && !reached,
 			"is both reached and missed":     reached && missed,
 			"cannot have been reached":       reached && !reachable,
 			"was reached without its answer": reached && calls != nil && !answered,
 			"answered without being reached": answered && !reached,
 			"ran its handler twice":          calls != nil && calls.Load() > 1,
 			"is unaccounted for":             n.side[id] == 0 && !reached && !missed && f == faults{slow: f.slow, stale: f.stale},
-			"only sampled its neighbors":     r.Coverage == Complete && reachable && n.samples[id],
+			"only sampled its neighbors":     r.Coverage == fanout.Complete && reachable && n.samples[id],
 		} {
 			if violated {
 				out = append(out, name+" "+text)
@@ -177,7 +178,7 @@ func (n *network) violations(r Result, f faults) (out []string) {
 		}
 	}
 	// Incomplete views alone must not prevent a complete result.
-	if f == (faults{stale: f.stale}) && r.Coverage != Complete {
+	if f == (faults{stale: f.stale}) && r.Coverage != fanout.Complete {
 		out = append(out, fmt.Sprintf("nothing failed; missed %v", r.Missed))
 	}
 	return out
@@ -188,8 +189,8 @@ func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		// All 50 nodes fit in a view of 256, so the asker calls the other 49 itself.
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
-		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
-		if err != nil || r.Coverage != Complete || len(r.Answers) != 50 || len(n.asked) != 49 || n.maxHops != 1 {
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), fanout.Query{})
+		if err != nil || r.Coverage != fanout.Complete || len(r.Answers) != 50 || len(n.asked) != 49 || n.maxHops != 1 {
 			t.Errorf("error %v: got %d answers from %d calls over %d hops, want 50 from 49 over 1",
 				err, len(r.Answers), len(n.asked), n.maxHops)
 		}
@@ -202,9 +203,9 @@ func TestLostAnswersAreNamed(t *testing.T) {
 		// With 60 nodes and views of 8, the query has to be relayed.
 		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
 		n.nodes[n.ids[1]].crashes = true
-		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
-		lost := slices.ContainsFunc(r.Missed, func(m Member) bool { return m.Reason == Lost })
-		if err != nil || r.Coverage != Partial || !lost || len(r.Reached) != len(r.Answers) {
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), fanout.Query{})
+		lost := slices.ContainsFunc(r.Missed, func(m fanout.Member) bool { return m.Reason == fanout.Lost })
+		if err != nil || r.Coverage != fanout.Partial || !lost || len(r.Reached) != len(r.Answers) {
 			t.Errorf("got %v with %d answers, %d reached, missed %v; want partial coverage and a lost member",
 				err, len(r.Answers), len(r.Reached), r.Missed)
 		}
@@ -224,7 +225,7 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 		{queries: 2 * MaxRunning, budget: 2 * time.Second, busy: true}, // too short for all to get their turn
 	} {
 		testutil.Bubble(t, func(t *testing.T) {
-			defer time.Sleep(MaxBudget)
+			defer time.Sleep(fanout.MaxBudget)
 			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
 			for _, a := range n.nodes {
 				a.engine.cfg.IDs = &countedIDs{}
@@ -238,10 +239,10 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 				// Queries that start in the same instant can split the peers' slots so that none has both.
 				time.Sleep(time.Microsecond)
 				all.Go(func() {
-					r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "slow", Budget: c.budget})
-					if errors.Is(err, ErrBusy) {
+					r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), fanout.Query{Name: "slow", Budget: c.budget})
+					if errors.Is(err, fanout.ErrBusy) {
 						busy.Add(1)
-					} else if err != nil || r.Coverage != Complete || len(r.Answers) != 3 {
+					} else if err != nil || r.Coverage != fanout.Complete || len(r.Answers) != 3 {
 						t.Errorf("error %v: the result is %s with %d answers, missed %v; want complete with 3",
 							err, r.Coverage, len(r.Answers), r.Missed)
 					}
@@ -272,7 +273,7 @@ func TestResultShowsGaps(t *testing.T) {
 		if err := other.engine.Handle("fails", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("no disk") }); err != nil {
 			t.Fatal(err)
 		}
-		check := func(q Query, coverage Coverage, missed ...Member) Result {
+		check := func(q fanout.Query, coverage fanout.Coverage, missed ...fanout.Member) fanout.Result {
 			t.Helper()
 			r, err := asker.engine.Query(t.Context(), q)
 			if err != nil || r.Coverage != coverage || !slices.Equal(r.Missed, missed) {
@@ -280,44 +281,44 @@ func TestResultShowsGaps(t *testing.T) {
 			}
 			return r
 		}
-		check(Query{}, Complete)
-		if r := check(Query{Name: "fails"}, Complete); len(r.Answers) != 1 || r.Answers[0].Error != "no disk" {
+		check(fanout.Query{}, fanout.Complete)
+		if r := check(fanout.Query{Name: "fails"}, fanout.Complete); len(r.Answers) != 1 || r.Answers[0].Error != "no disk" {
 			t.Errorf("with a failing handler: got %+v, want its error", r.Answers)
 		}
-		if err := other.engine.Handle("busy", func(context.Context, []byte) ([]byte, error) { return nil, ErrBusy }); err != nil {
+		if err := other.engine.Handle("busy", func(context.Context, []byte) ([]byte, error) { return nil, fanout.ErrBusy }); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := asker.engine.Query(t.Context(), Query{Name: "busy"}); !errors.Is(err, ErrBusy) || len(r.Missed) != 1 {
+		if r, err := asker.engine.Query(t.Context(), fanout.Query{Name: "busy"}); !errors.Is(err, fanout.ErrBusy) || len(r.Missed) != 1 {
 			t.Errorf("with a busy handler: got %v, missed %v; want ErrBusy and one missed member", err, r.Missed)
 		}
 		asker.near.Isolated = true
-		check(Query{}, Unknown)
+		check(fanout.Query{}, fanout.Unknown)
 		n.hung[other.id] = true
-		check(Query{}, Partial, Member{ID: other.id, Name: "n1", Reason: Timeout})
-		check(Query{Tags: map[string]string{"tier": "web"}}, Partial, Member{ID: other.id, Name: "n1", Reason: Timeout, Excused: true})
+		check(fanout.Query{}, fanout.Partial, fanout.Member{ID: other.id, Name: "n1", Reason: fanout.Timeout})
+		check(fanout.Query{Tags: map[string]string{"tier": "web"}}, fanout.Partial, fanout.Member{ID: other.id, Name: "n1", Reason: fanout.Timeout, Excused: true})
 	})
 }
 
 // A peer's list of members is validated and limited, and it cannot speak for the asker.
 func TestForgedMembers(t *testing.T) {
-	many := make([]Member, MaxMembers+1)
+	many := make([]fanout.Member, fanout.MaxMembers+1)
 	for i := range many {
-		many[i] = Member{ID: pki.ID{9, byte(i >> 8), byte(i)}, Name: "x"}
+		many[i] = fanout.Member{ID: pki.ID{9, byte(i >> 8), byte(i)}, Name: "x"}
 	}
 	for name, c := range map[string]struct {
-		members []Member
+		members []fanout.Member
 		missed  string // in the result; an invalid list makes its sender n1 count as unreachable
 	}{
-		"no ID":    {[]Member{{Name: "x"}}, "[n1 unreachable]"},
-		"name":     {[]Member{{ID: pki.ID{9}, Name: "a\x1b[2J"}}, "[n1 unreachable]"},
+		"no ID":    {[]fanout.Member{{Name: "x"}}, "[n1 unreachable]"},
+		"name":     {[]fanout.Member{{ID: pki.ID{9}, Name: "a\x1b[2J"}}, "[n1 unreachable]"},
 		"too many": {many, "[n1 unreachable]"},
 		// pki.ID{1} is the ID of n0, which sends the query.
-		"the asker": {[]Member{{ID: pki.ID{1}, Name: "forged", Reason: Busy}}, "[]"},
+		"the asker": {[]fanout.Member{{ID: pki.ID{1}, Name: "forged", Reason: fanout.Busy}}, "[]"},
 	} {
 		testutil.Bubble(t, func(t *testing.T) {
 			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 2, 256, 1, faults{})
 			n.nodes[n.ids[1]].forges = func(_ Request, r Response) Response { r.Members = c.members; return r }
-			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
+			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), fanout.Query{})
 			missed := []string{}
 			for _, m := range r.Missed {
 				missed = append(missed, m.Name, m.Reason.String())

@@ -1,14 +1,13 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/base/queryname"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // MaxProof is the maximum size of a request's proof, in bytes.
@@ -89,7 +88,7 @@ type task struct {
 func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
 	inner := r.unwrapped()
 	t, tagsMatch := inner.unwrapTags(e.cfg.Tagged)
-	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
+	ctx = queryname.With(ctx, pki.DecodeMessageName(t.name))
 	t.handler, t.name = e.handlerFor(t.name)
 	if !tagsMatch {
 		t.handler = nil
@@ -117,6 +116,3 @@ func (t task) seenAs(id ID) ID {
 	}
 	return id
 }
-
-// Refusal returns the error with which a handler reports that it refuses a query's sender.
-func Refusal(why error) error { return fmt.Errorf(reason.RefusedFormat, why) }

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/interim"
 )
 
@@ -34,7 +35,7 @@ const (
 // An outcome is the result of sending the query to one peer.
 type outcome struct {
 	peer     Peer
-	missed   Reason        // zero if the peer returned a response; Lost if it had seen the query
+	missed   fanout.Reason // zero if the peer returned a response; Lost if it had seen the query
 	busy     bool          // the peer refused at least once because of overload
 	sent     time.Duration // when the request was sent, since the work began
 	took     time.Duration // from then until the acknowledgment
@@ -74,8 +75,8 @@ func (w *work) call(p Peer, r Request) outcome {
 	wasBusy := false
 	for {
 		out := w.callOnce(p, r)
-		out.busy = wasBusy || out.missed == Busy
-		if out.missed != Busy || !w.req.All || !backOff(w.ctx, &pause) {
+		out.busy = wasBusy || out.missed == fanout.Busy
+		if out.missed != fanout.Busy || !w.req.All || !backOff(w.ctx, &pause) {
 			return out
 		}
 		var inTime bool
@@ -126,16 +127,16 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 	})
 
 	switch {
-	case errors.Is(err, ErrBusy):
-		out.missed = Busy
+	case errors.Is(err, fanout.ErrBusy):
+		out.missed = fanout.Busy
 	case err != nil && !time.Now().Before(w.until):
-		out.missed = Timeout
+		out.missed = fanout.Timeout
 	case err == nil && seen:
 		// The peer sends its answer to the node that queried it first. It counts as lost until that
 		// answer arrives.
-		out.missed = Lost
+		out.missed = fanout.Lost
 	case err != nil || response.Check(r) != nil:
-		out.missed = Unreachable
+		out.missed = fanout.Unreachable
 	default:
 		out.response = response
 	}

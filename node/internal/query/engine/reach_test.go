@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/order"
@@ -148,7 +149,7 @@ type reachResult struct {
 
 // ask runs one query from each of a number of random nodes, on engines that follow a policy. Each engine rebuilds its
 // order for every query, as real nodes do periodically.
-func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (all []reachResult) {
+func (g *graph) ask(t *testing.T, seed uint64, origins int, q fanout.Query, p policy) (all []reachResult) {
 	t.Helper()
 	testutil.Bubble(t, func(t *testing.T) {
 		w := &world{nodes: map[pki.ID]*node{}}
@@ -187,7 +188,7 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 }
 
 // measure runs one query from origin.
-func (g *graph) measure(t *testing.T, w *world, origin int, q Query) reachResult {
+func (g *graph) measure(t *testing.T, w *world, origin int, q fanout.Query) reachResult {
 	t.Helper()
 	began := time.Now()
 	var arrivals []float64
@@ -258,7 +259,7 @@ func (i interval) String() string {
 // TestReach logs how far queries spread under each policy. With a short timeout, no other order may get significantly
 // more answers than the one that real nodes use.
 //
-//	TEST_REACH=30 go test ./node/fanout -run TestReach -v
+//	TEST_REACH=30 go test ./node/internal/query/engine -run TestReach -v
 func TestReach(t *testing.T) {
 	testenv.Long(t)
 	graphs, origins := 1, fewOrigins
@@ -271,13 +272,13 @@ func TestReach(t *testing.T) {
 	}
 	for _, c := range []struct {
 		view  int
-		query Query
+		query fanout.Query
 		short bool // the timeout is short, so the policies are compared
 	}{
-		{20, Query{Fanout: 5, Budget: 200 * time.Millisecond}, true},
-		{40, Query{Fanout: 3, Budget: 200 * time.Millisecond}, true},
-		{20, Query{Fanout: 5, Budget: 400 * time.Millisecond}, false},
-		{40, Query{Fanout: 3, Budget: 400 * time.Millisecond}, false},
+		{20, fanout.Query{Fanout: 5, Budget: 200 * time.Millisecond}, true},
+		{40, fanout.Query{Fanout: 3, Budget: 200 * time.Millisecond}, true},
+		{20, fanout.Query{Fanout: 5, Budget: 400 * time.Millisecond}, false},
+		{40, fanout.Query{Fanout: 3, Budget: 400 * time.Millisecond}, false},
 	} {
 		if graphsSetting == "" && !c.short {
 			continue

@@ -1,9 +1,10 @@
-package fanout
+package engine
 
 import (
 	"bytes"
 	"fmt"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -11,14 +12,14 @@ import (
 // NAME?KEY=VALUE&KEY=VALUE, followed by the real payload.
 const tagged = "g2g.tagged"
 
-// wrapped returns the wire form of a query with tags.
-func (q Query) wrapped() (Query, error) {
+// wrapTags returns the wire form of a query with tags.
+func wrapTags(q fanout.Query) (fanout.Query, error) {
 	if err := pki.CheckTags(pki.TagList(q.Tags)); err != nil {
 		return q, err
 	}
 	head := q.Name + "?" + pki.FormatTags(q.Tags) + "\n"
-	if size := len(head) + len(q.Question); size > MaxQuestion {
-		return q, fmt.Errorf("payload and tags are too large: %d bytes (limit %d)", size, MaxQuestion)
+	if size := len(head) + len(q.Question); size > fanout.MaxQuestion {
+		return q, fmt.Errorf("payload and tags are too large: %d bytes (limit %d)", size, fanout.MaxQuestion)
 	}
 	q.Name = tagged
 	q.Question = append([]byte(head), q.Question...)

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
@@ -20,13 +21,15 @@ type Peer struct {
 	P99      time.Duration // 99th percentile RTT
 
 	Name     string
-	Tags     []string // as KEY=VALUE
-	Standing bool     // whether it joined with a standing token
-	Active   bool     // whether the local node gossips with it directly
-	Skip     Reason   // if not zero, why the local node must not query it
+	Tags     []string      // as KEY=VALUE
+	Standing bool          // whether it joined with a standing token
+	Active   bool          // whether the local node gossips with it directly
+	Skip     fanout.Reason // if not zero, why the local node must not query it
 }
 
-func (p Peer) member(why Reason) Member { return Member{ID: p.ID, Name: p.Name, Reason: why} }
+func (p Peer) member(why fanout.Reason) fanout.Member {
+	return fanout.Member{ID: p.ID, Name: p.Name, Reason: why}
+}
 
 // A Neighborhood is what a node knows about the other members. It must not be modified.
 type Neighborhood struct {
@@ -99,10 +102,10 @@ func (w *work) flood(neighborhood *Neighborhood) {
 			w.reach(p)
 		case w.local && w.req.All:
 			// The peer counts as missed until the flood reaches it. Otherwise askMissed queries it directly.
-			w.miss(p, max(p.Skip, NotRelayed))
+			w.miss(p, max(p.Skip, fanout.NotRelayed))
 			w.spare = append(w.spare, p)
 		case checksDirectList:
-			w.miss(p, max(p.Skip, NotRelayed))
+			w.miss(p, max(p.Skip, fanout.NotRelayed))
 		}
 	}
 }
@@ -123,7 +126,7 @@ func (w *work) reach(p Peer) (sent bool) {
 	case p.Skip != 0:
 		w.miss(p, p.Skip)
 	case w.req.Hops == MaxHops || !w.send(p):
-		w.miss(p, NotRelayed)
+		w.miss(p, fanout.NotRelayed)
 	default:
 		return true
 	}

@@ -1,9 +1,11 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
 )
 
 // leavePatience is how long a relay waits for the news that a peer which it could not call has left.
@@ -12,15 +14,15 @@ const leavePatience = 250 * time.Millisecond
 // miss records that the query has missed p, and whether p is excused. A relay decides that for its own peers, because
 // the originating node may not know them. That node does not excuse a silent peer here, as it can wait for the failure
 // detector instead.
-func (w *work) miss(p Peer, why Reason) {
+func (w *work) miss(p Peer, why fanout.Reason) {
 	lacksTags := slices.ContainsFunc(w.tags, func(tag string) bool { return !slices.Contains(p.Tags, tag) })
-	silent := why == Late || why == Unreachable
+	silent := why == fanout.Late || why == fanout.Unreachable
 	presumedGone := p.Standing && silent && !w.local
 
 	m := p.member(why)
 	m.Excused = lacksTags || presumedGone
 	w.note(m)
-	if why == Unreachable && !m.Excused {
+	if why == fanout.Unreachable && !m.Excused {
 		w.unreachable = append(w.unreachable, m)
 	}
 }

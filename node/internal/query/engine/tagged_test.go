@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
 )
 
 type fixedTags map[string]string
@@ -27,7 +29,7 @@ func TestQueryWithTags(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ask := func(q Query) string {
+		ask := func(q fanout.Query) string {
 			t.Helper()
 			r, err := nodes[0].engine.Query(context.Background(), q)
 			if err != nil {
@@ -48,26 +50,26 @@ func TestQueryWithTags(t *testing.T) {
 			{map[string]string{"zone": "e u&x"}, "n4=a\nb!"},
 			{map[string]string{"zone": "eu", "n": "2"}, ""},
 		} {
-			if got := ask(Query{Name: "load", Question: []byte("a\nb"), Tags: c.tags}); got != c.want {
+			if got := ask(fanout.Query{Name: "load", Question: []byte("a\nb"), Tags: c.tags}); got != c.want {
 				t.Errorf("tags %v: got %q, want %q", c.tags, got, c.want)
 			}
 		}
-		if got := ask(Query{Tags: map[string]string{"zone": "us"}}); got != "n0=" {
+		if got := ask(fanout.Query{Tags: map[string]string{"zone": "us"}}); got != "n0=" {
 			t.Errorf("default query with tags: got %q, want \"n0=\"", got)
 		}
 		// These are invalid: an uppercase key, a reserved key, an invalid name, and a payload that leaves no space for
 		// the tags.
-		for _, q := range []Query{
+		for _, q := range []fanout.Query{
 			{Tags: map[string]string{"Zone": "eu"}}, {Tags: map[string]string{"pick": "near"}}, {Name: "a b", Tags: map[string]string{"a": "b"}},
-			{Question: make([]byte, MaxQuestion), Tags: map[string]string{"a": "b"}},
+			{Question: make([]byte, fanout.MaxQuestion), Tags: map[string]string{"a": "b"}},
 		} {
-			if _, err := nodes[0].engine.Query(context.Background(), q); !errors.Is(err, ErrQuery) {
+			if _, err := nodes[0].engine.Query(context.Background(), q); !errors.Is(err, fanout.ErrQuery) {
 				t.Errorf("tags %v: got %v, want ErrQuery", q.Tags, err)
 			}
 		}
 		// A malformed wrapper is not answered. The exception is "load", which names a handler and requires no tags.
 		for _, question := range []string{"", "load", "load?zone=eu&zone=eu\n", "load?%zz\nx", "?zone=eu\n"} {
-			if got := ask(Query{Name: tagged, Question: []byte(question)}); got != "" && question != "load" {
+			if got := ask(fanout.Query{Name: tagged, Question: []byte(question)}); got != "" && question != "load" {
 				t.Errorf("wrapper %q: got answers %q, want none", question, got)
 			}
 		}

@@ -1,10 +1,11 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -17,7 +18,7 @@ type work struct {
 	local  bool   // whether the local node started the query
 	req    Request
 	task
-	rank   func(Answer) (uint64, bool) // set for lookups only
+	rank   func(fanout.Answer) (uint64, bool) // set for lookups only
 	began  time.Time
 	until  time.Time
 	ctx    context.Context //nolint:containedctx // ends with this query
@@ -34,9 +35,9 @@ type work struct {
 	running  int             // calls in flight
 	calling  map[pki.ID]bool // the peers of those calls
 
-	unreachable []Member // this node's peers that it could not call, and has not excused
+	unreachable []fanout.Member // this node's peers that it could not call, and has not excused
 
-	report   func([]Answer) // receives answers before the query ends, and must not block; may be nil
+	report   func([]fanout.Answer) // receives answers before the query ends, and must not block; may be nil
 	reported map[pki.ID]bool
 
 	asked, seen, failed, instead int
@@ -96,21 +97,21 @@ func (w *work) finish(answered <-chan handled) {
 		w.takeOwn(a)
 	default:
 		if answered != nil {
-			w.note(w.self(Timeout))
+			w.note(w.self(fanout.Timeout))
 		}
 	}
 }
 
 // self returns the local node as a member that was missed for the given reason, or reached if it is 0.
-func (w *work) self(why Reason) Member {
-	return Member{ID: w.engine.cfg.ID, Name: w.engine.cfg.Carrier.Name(), Reason: why}
+func (w *work) self(why fanout.Reason) fanout.Member {
+	return fanout.Member{ID: w.engine.cfg.ID, Name: w.engine.cfg.Carrier.Name(), Reason: why}
 }
 
 // note adds m to the roster, and reports whether m is new. A search keeps no list, and only records
 // that it missed a node. A Lost node does not count there, because it did receive the search.
-func (w *work) note(m Member) (added bool) {
+func (w *work) note(m fanout.Member) (added bool) {
 	if w.req.Name == findQuery {
-		if m.Reason != 0 && m.Reason != Lost {
+		if m.Reason != 0 && m.Reason != fanout.Lost {
 			w.roster.partial = true
 		}
 		return false
@@ -122,23 +123,23 @@ func (w *work) note(m Member) (added bool) {
 func (w *work) takeOwn(a handled) {
 	switch {
 	case a.expired: // as if the result had come a moment later, so that a timeout never counts as an answer
-		w.note(w.self(Timeout))
+		w.note(w.self(fanout.Timeout))
 	case a.busy && w.req.All: // in a sample, only an answer can carry the error
-		w.note(w.self(Busy))
+		w.note(w.self(fanout.Busy))
 	case a.Unknown && !w.req.Links: // there is no answer to keep
 		w.note(w.self(0))
 	default:
 		if kept := w.keep(a.Answer, firsthand); kept {
 			w.note(w.self(0))
 		} else {
-			w.note(w.self(TooLarge))
+			w.note(w.self(fanout.TooLarge))
 		}
 	}
 }
 
 // keep reserves memory for a local answer and stores it. It reports whether the answer fit.
-func (w *work) keep(a Answer, rank uint64) bool {
-	if !w.hold(a.size()) {
+func (w *work) keep(a fanout.Answer, rank uint64) bool {
+	if !w.hold(answerSize(a)) {
 		w.answers.leaveOut(1)
 		return false
 	}
@@ -154,13 +155,13 @@ func (w *work) take(out outcome) {
 	w.running--
 	delete(w.calling, out.peer.ID)
 	if out.busy {
-		w.miss(out.peer, Busy) // also if it accepted later and then ran out of time
+		w.miss(out.peer, fanout.Busy) // also if it accepted later and then ran out of time
 	}
 	switch out.missed {
 	case 0: // the peer responded
 		w.merge(out)
 		return
-	case Lost:
+	case fanout.Lost:
 		w.seen++
 	default:
 		w.failed++
@@ -192,7 +193,7 @@ func (w *work) merge(out outcome) {
 	duplicateBytes := 0
 	for _, m := range r.Members {
 		if m.ID == w.engine.cfg.ID || !w.note(m) {
-			duplicateBytes += m.size()
+			duplicateBytes += memberSize(m)
 		}
 	}
 	w.release(min(duplicateBytes, r.membersHeld))
@@ -200,14 +201,14 @@ func (w *work) merge(out outcome) {
 	case !w.req.All: // the peer lists no members, so its response alone shows that it was reached
 		w.note(out.peer.member(0))
 	case r.LeftOut > 0:
-		w.note(out.peer.member(TooLarge)) // no effect if its own answer was kept
+		w.note(out.peer.member(fanout.TooLarge)) // no effect if its own answer was kept
 	default:
-		w.miss(out.peer, Lost) // no effect if the response accounts for the peer, as it should
+		w.miss(out.peer, fanout.Lost) // no effect if the response accounts for the peer, as it should
 	}
 }
 
 // takeRelayed records one answer from the response of the peer from. The answer may be that peer's own.
-func (w *work) takeRelayed(a Answer, from pki.ID) {
+func (w *work) takeRelayed(a fanout.Answer, from pki.ID) {
 	if w.rank != nil { // a lookup, whose answers describe members instead of coming from them
 		if rank, valid := w.rank(a); valid {
 			w.answers.add(a, rank)
@@ -218,7 +219,7 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 		return // only this node answers for itself
 	}
 	rank := relayed
-	m := Member{ID: a.ID, Name: a.Name}
+	m := fanout.Member{ID: a.ID, Name: a.Name}
 	switch _, isRefusal := reason.Match(reason.RefusedFormat, a.Error); {
 	case a.ID == from:
 		rank = firsthand
@@ -226,7 +227,7 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 		rank = refused
 	}
 	if !w.answers.add(a, rank) {
-		m.Reason = TooLarge
+		m.Reason = fanout.TooLarge
 	}
 	w.note(m)
 }
@@ -250,15 +251,15 @@ func (w *work) response() Response {
 }
 
 // result returns the outcome of a query that this node started.
-func (w *work) result() Result {
-	r := Result{
+func (w *work) result() fanout.Result {
+	r := fanout.Result{
 		Answers: w.answers.sorted(), LeftOut: w.answers.leftOut, Coverage: w.roster.coverage(),
 		Asked: w.asked, Seen: w.seen, Failed: w.failed, Instead: w.instead,
 		Truncated: w.roster.partial || w.answers.leftOut > 0,
 	}
 	r.Reached, r.Missed = w.roster.split()
 	if len(r.Missed) > 0 || r.LeftOut > 0 {
-		r.Coverage = Partial
+		r.Coverage = fanout.Partial
 	}
 	return r
 }

@@ -1,4 +1,4 @@
-package fanout
+package engine
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -36,7 +37,7 @@ func TestProofSurvivesARelay(t *testing.T) {
 			{name: signed, payload: "\x00\x05proofecho\na\nb", want: "a\nb"},
 			{name: signed, payload: "\x00\x05wrongecho\na\nb", proof: "proof", want: "refused: the query is not signed"},
 		} {
-			query := Query{Name: c.name, Question: []byte(c.payload), Fanout: 1, Budget: time.Second}
+			query := fanout.Query{Name: c.name, Question: []byte(c.payload), Fanout: 1, Budget: time.Second}
 			r := testutil.Must(nodes[0].engine.start(context.Background(), Request{Query: query, Room: MaxRoom, Proof: []byte(c.proof)}))
 			if len(r.Answers) != 1 || string(r.Answers[0].Body)+r.Answers[0].Error != c.want {
 				t.Errorf("%+v: got the answers %+v", c, r.Answers)
@@ -47,8 +48,8 @@ func TestProofSurvivesARelay(t *testing.T) {
 
 // A node can receive an unsigned copy and then the signed one. Its real answer counts, in any order.
 func TestAnswerReplacesRefusal(t *testing.T) {
-	refusal, answer := Answer{ID: pki.ID{2}, Error: Refusal(ErrUnsigned).Error()}, Answer{ID: pki.ID{2}, Body: []byte("ok")}
-	for _, order := range [][]Answer{{refusal, answer}, {answer, refusal}} {
+	refusal, answer := fanout.Answer{ID: pki.ID{2}, Error: fanout.Refusal(ErrUnsigned).Error()}, fanout.Answer{ID: pki.ID{2}, Body: []byte("ok")}
+	for _, order := range [][]fanout.Answer{{refusal, answer}, {answer, refusal}} {
 		w := &work{engine: New(Config{}), answers: answerSet{maxCount: 2, maxBytes: MaxBytes}}
 		for _, a := range order {
 			w.takeRelayed(a, pki.ID{3}) // a third node relays both
@@ -63,11 +64,11 @@ func TestAnswerReplacesRefusal(t *testing.T) {
 // oversized proof is invalid.
 func TestMalformedProofs(t *testing.T) {
 	for _, payload := range []string{"", "\x00", "\x00\x09short", "\x00\x01pno newline", "\x00\x00" + strings.Repeat("a", 99) + "\n"} {
-		if got := (Request{Query: Query{Name: signed, Question: []byte(payload)}}).unwrapped(); got.Name != "" {
+		if got := (Request{Query: fanout.Query{Name: signed, Question: []byte(payload)}}).unwrapped(); got.Name != "" {
 			t.Errorf("%q runs the handler %q", payload, got.Name)
 		}
 	}
-	r := Request{Query: Query{Name: "a", Fanout: 1, Budget: time.Second}, Hops: 1, Room: MaxRoom, Proof: make([]byte, MaxProof+1)}
+	r := Request{Query: fanout.Query{Name: "a", Fanout: 1, Budget: time.Second}, Hops: 1, Room: MaxRoom, Proof: make([]byte, MaxProof+1)}
 	if r.Check() == nil {
 		t.Error("accepted an oversized proof")
 	}

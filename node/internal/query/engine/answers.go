@@ -1,9 +1,10 @@
-package fanout
+package engine
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -21,7 +22,7 @@ type answerSet struct {
 	maxCount int
 	maxBytes int
 
-	answers []Answer
+	answers []fanout.Answer
 	ranks   []uint64       // parallel to answers
 	at      map[pki.ID]int // index into answers
 	size    int
@@ -30,7 +31,7 @@ type answerSet struct {
 
 // add stores a, unless the set has an answer of at least that rank for the same node. It returns false
 // only if a does not fit, and then counts it in leftOut. An answer of lower rank is removed even then.
-func (s *answerSet) add(a Answer, rank uint64) bool {
+func (s *answerSet) add(a fanout.Answer, rank uint64) bool {
 	i, known := s.at[a.ID]
 	if known && rank <= s.ranks[i] {
 		return true
@@ -38,7 +39,7 @@ func (s *answerSet) add(a Answer, rank uint64) bool {
 	if known {
 		s.remove(i)
 	}
-	if len(s.answers) >= s.maxCount || s.size+a.size() > s.maxBytes {
+	if len(s.answers) >= s.maxCount || s.size+answerSize(a) > s.maxBytes {
 		s.leaveOut(1)
 		return false
 	}
@@ -48,7 +49,7 @@ func (s *answerSet) add(a Answer, rank uint64) bool {
 	s.at[a.ID] = len(s.answers)
 	s.answers = append(s.answers, a)
 	s.ranks = append(s.ranks, rank)
-	s.size += a.size()
+	s.size += answerSize(a)
 	return true
 }
 
@@ -59,7 +60,7 @@ func (s *answerSet) remove(i int) {
 	s.at[s.answers[i].ID] = i
 	s.answers, s.ranks = s.answers[:last], s.ranks[:last]
 	delete(s.at, gone.ID)
-	s.size -= gone.size()
+	s.size -= answerSize(gone)
 }
 
 func (s *answerSet) has(id pki.ID) bool {
@@ -70,9 +71,9 @@ func (s *answerSet) has(id pki.ID) bool {
 func (s *answerSet) leaveOut(n int) { s.leftOut = min(s.leftOut+n, MaxLeftOut) }
 
 // sorted returns the answers by hop count, then by elapsed time.
-func (s *answerSet) sorted() []Answer {
+func (s *answerSet) sorted() []fanout.Answer {
 	out := slices.Clone(s.answers)
-	slices.SortStableFunc(out, func(a, b Answer) int {
+	slices.SortStableFunc(out, func(a, b fanout.Answer) int {
 		return cmp.Or(cmp.Compare(a.Hops, b.Hops), cmp.Compare(a.Elapsed, b.Elapsed))
 	})
 	return out

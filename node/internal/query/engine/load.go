@@ -1,9 +1,10 @@
-package fanout
+package engine
 
 import (
 	"context"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/interim"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -15,14 +16,14 @@ const seenAfter = time.Second
 type load struct{ running, held int }
 
 // begin admits a request from a peer or from the local node. It returns nil for a duplicate, and
-// [ErrBusy] if too many queries are running.
+// [fanout.ErrBusy] if too many queries are running.
 func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.Time) (*work, error) {
 	// Check for a duplicate first, to avoid verifying its signature.
 	if e.hasSeen(r.ID) {
 		return nil, nil
 	}
 
-	ctx, report := interim.Take[[]Answer](ctx)
+	ctx, report := interim.Take[[]fanout.Answer](ctx)
 	ctx, t := e.admit(ctx, from, r)
 
 	e.mu.Lock()
@@ -35,14 +36,14 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	local := from == e.cfg.ID
 	peerAtLimit := !local && e.by[from].running >= MaxRunningPeer
 	if e.all.running >= MaxRunning || peerAtLimit {
-		return nil, ErrBusy
+		return nil, fanout.ErrBusy
 	}
 
 	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}
 	e.seen.add(t.seenAs(r.ID), w.until.Add(seenAfter))
 	// A refused query is answered with the reason instead of by its handler.
 	if w.handler != nil && t.refusal != nil {
-		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, Refusal(t.refusal) }
+		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, fanout.Refusal(t.refusal) }
 	}
 
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)

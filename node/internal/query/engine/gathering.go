@@ -1,8 +1,10 @@
-package fanout
+package engine
 
 import (
 	"errors"
 	"fmt"
+
+	"github.com/g2g-net/g2g/node/fanout"
 )
 
 // A Gathering assembles a [Response] that arrives in chunks.
@@ -16,7 +18,7 @@ type Gathering struct {
 	answers  int  // number received
 	members  int  // number received
 	dropped  bool // a member did not fit
-	size     int  // bytes received, as Answer.size counts them
+	size     int  // bytes received, as answerSize counts them
 	kept     bool // whether the latest answer was stored in response
 }
 
@@ -25,13 +27,13 @@ func (r Request) Gather() *Gathering { return &Gathering{to: r} }
 
 // Add adds an answer, or the first chunk of an answer. It returns an error if the response exceeds
 // the request's limits.
-func (g *Gathering) Add(a Answer) error {
+func (g *Gathering) Add(a fanout.Answer) error {
 	g.kept = false
 	g.answers++
 	if g.answers > g.to.maxAnswers() {
 		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, g.to.maxAnswers())
 	}
-	fits, err := g.reserve(a.size())
+	fits, err := g.reserve(answerSize(a))
 	switch {
 	case err != nil:
 		return err
@@ -72,19 +74,19 @@ func (g *Gathering) Extend(body []byte) error {
 
 // AddMember adds a member that the peer reached or missed. It returns an error if the request did
 // not set All, or if the response lists too many members.
-func (g *Gathering) AddMember(m Member) error {
-	if err := m.check(); err != nil {
+func (g *Gathering) AddMember(m fanout.Member) error {
+	if err := checkMember(m); err != nil {
 		return err
 	}
 	g.members++
 	switch {
 	case !g.to.All:
 		return errors.New("received a member list that was not requested")
-	case g.members > MaxMembers:
-		return fmt.Errorf("too many members: %d (limit %d)", g.members, MaxMembers)
+	case g.members > fanout.MaxMembers:
+		return fmt.Errorf("too many members: %d (limit %d)", g.members, fanout.MaxMembers)
 	case g.to.hold == nil: // memory is not limited
-	case g.to.hold(m.size()):
-		g.response.membersHeld += m.size()
+	case g.to.hold(memberSize(m)):
+		g.response.membersHeld += memberSize(m)
 	default:
 		g.dropped = true
 		return nil
@@ -94,7 +96,7 @@ func (g *Gathering) AddMember(m Member) error {
 }
 
 // SetCoverage records the coverage that the peer reported.
-func (g *Gathering) SetCoverage(c Coverage) { g.response.Coverage = c }
+func (g *Gathering) SetCoverage(c fanout.Coverage) { g.response.Coverage = c }
 
 // LeaveOut records that this node or the peer dropped n answers because of size limits.
 func (g *Gathering) LeaveOut(n int) { g.response.LeftOut = min(g.response.LeftOut+n, MaxLeftOut) }
@@ -105,7 +107,7 @@ func (g *Gathering) Response() (Response, error) {
 		return Response{}, err
 	}
 	if g.dropped {
-		g.response.Coverage = Partial
+		g.response.Coverage = fanout.Partial
 	}
 	return g.response, nil
 }
