@@ -29,8 +29,8 @@ var (
 	// ErrAmbiguous means that the name or ID prefix matches more than one member; see [Node.Dial].
 	ErrAmbiguous = nodeerr.ErrAmbiguous
 
-	// ErrNoPort means that the target cannot be called because it is a client-mode member or, for
-	// [Node.Dial], this node itself.
+	// ErrNoPort means that the target cannot be called because it is a client-mode member, which has no
+	// port. That can be this node itself.
 	ErrNoPort = nodeerr.ErrNoPort
 )
 
@@ -123,8 +123,7 @@ func peerOf(p gossip.Peer) Peer {
 // Members returns this node and its server-mode peers that are alive or late, sorted by ID. It uses only
 // what the node already knows, and returns [ErrRefused] if the node is no longer a member.
 //
-// [Node.Dial] refuses this node. To call every member, skip the one whose ID is [Node.ID], and call your
-// implementation of the service directly instead.
+// To call every member, pass each ID to [Node.Dial], which also accepts that of this node.
 //
 // Complete is false if the list may lack members: the network is larger than the view (see
 // [Node.AllPeers]), the node cannot reach any of its peers, or it has just started and has not yet compared
@@ -178,7 +177,7 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 	return list, nil
 }
 
-// Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
+// Dial returns an mTLS connection to one member, for use with a generated gRPC client. The peer
 // argument is a name in any case, an ID or a unique ID prefix. The name is resolved to an ID once, and that
 // ID is verified in every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
 // [ErrAmbiguous] or [ErrNoPort].
@@ -187,8 +186,13 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 // cannot take over the calls of one that has stopped. An absent member of a standing token, such as a replaced pod,
 // yields its name to another one with the same token issuer and the same roles.
 //
-// A node cannot dial itself, and gets ErrNoPort. To call all of [Node.Members], skip the one whose ID
-// is [Node.ID], and call your implementation of the service directly instead.
+// Dial returns [ErrInvalid] for role:NAME and *. Choose one of [Node.Providers] instead, or balance calls
+// among them with [Node.NewClientAllowing].
+//
+// The member can be this node, unless it is in client mode. Calls then go to the node's own gossip port, without
+// a proxy or relay. Allow lists, interceptors, limits and [CallerFrom] treat the node like any other caller, so a
+// service's list must allow it. A call that needs a role waits while the node catches up on grants. Once the node has
+// lost its membership, the calls fail and Dial returns [ErrRefused]. New calls also fail once it has begun to stop.
 //
 // In a network larger than the view, Dial searches for a peer that this node does not list. The
 // search stops at the first match, so use an ID if names are not unique. It can take a few seconds,
@@ -201,20 +205,11 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
-	id, err := n.resolveServer(ctx, peer)
+	conn, err := n.instance().Services.DialMember(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
-	return n.instance().Services.Channel(id, n.instance().Queries.AddressesOf(ctx, id)), nil
-}
-
-// resolveServer returns the other member with the given name, ID or ID prefix, if it can be called.
-func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
-	id, err := n.instance().Queries.ResolveServer(ctx, peer)
-	if err == nil && id == n.ID() {
-		err = fmt.Errorf("%w: a node cannot dial itself; skip the member whose ID is Node.ID(), and call your implementation directly", ErrNoPort)
-	}
-	return id, err
+	return conn, nil
 }
 
 // Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it

@@ -73,7 +73,8 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 			{"nobody", node.ErrNoPeer, []string{`dial "nobody": no such peer`}},
 			{"", node.ErrNoPeer, []string{`dial "": no such peer`}},
 			{"g2gn1_", node.ErrNoPeer, []string{`dial "g2gn1_": no such peer`}},
-			{"n0", node.ErrNoPort, []string{`dial "n0": member cannot be called: a node cannot dial itself`, "skip the member whose ID is Node.ID(), and call your implementation directly"}},
+			{"role:db", node.ErrInvalid, []string{`dial "role:db": `, "Node.Providers", "Node.NewClientAllowing"}},
+			{"*", node.ErrInvalid, []string{`dial "*": `, "Node.Providers", "Node.NewClientAllowing"}},
 			{client.ID().String(), node.ErrNoPort, []string{"member cannot be called: client-mode members do not accept connections"}},
 		} {
 			_, err := f.Dial(context.Background(), c.peer)

@@ -52,6 +52,8 @@ type Registry struct {
 	Direct *direct.Manager
 	// Resumer makes the connections of patient callers resumable, unless it is nil. Set it before the first connection.
 	Resumer Resumer
+	// OwnID identifies the node's connections to itself. Set it before the first connection.
+	OwnID pki.ID
 
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival

@@ -147,7 +147,7 @@ func lastRead(conns []*connection) time.Time {
 	return time.Unix(0, last)
 }
 
-// SinceRead returns the time since anything last arrived from a node, or from any node if id is zero. It is
+// SinceRead returns the time since anything last arrived from a node, or from any other node if id is zero. It is
 // huge if nothing has.
 func (r *Registry) SinceRead(id pki.ID) time.Duration {
 	r.mu.Lock()
@@ -156,8 +156,10 @@ func (r *Registry) SinceRead(id pki.ID) time.Duration {
 		return time.Since(lastRead(r.peers[id]))
 	}
 	since := time.Duration(math.MaxInt64)
-	for _, conns := range r.peers {
-		since = min(since, time.Since(lastRead(conns)))
+	for peer, conns := range r.peers {
+		if peer != r.OwnID { // calls to itself do not show that the node's network works
+			since = min(since, time.Since(lastRead(conns)))
+		}
 	}
 	return since
 }

@@ -113,6 +113,10 @@ func (n *Instance) startMember(
 			n.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
 		},
 	})
+	m.OwnPool = transport.NewPool(transport.PoolConfig{
+		Source: n.Self, Registry: m.Registry, Dial: n.opt.Dial,
+		Watch: attempt.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(),
+	})
 
 	n.Self.SetMember(m)
 	n.serve(m, listeners)

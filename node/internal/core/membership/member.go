@@ -41,17 +41,22 @@ type Member struct {
 	Registry *transport.Registry
 	Pool     *transport.Pool
 
+	// OwnPool holds the connection on which the program calls its own node. It is apart from Pool, because that lists peers
+	// and dials through outbound.proxy.
+	OwnPool *transport.Pool
+
 	// The bound addresses of the ports; empty in client mode.
 	GossipAddress, RegisterAddress string
 
 	chain atomic.Pointer[pki.Chain]
 }
 
-// NewMember returns a membership that lacks only its Pool. Known is the saved address cache.
+// NewMember returns a membership that lacks only its pools. Known is the saved address cache.
 func NewMember(genesis pki.Genesis, chain pki.Chain, known []gossip.Address, p Listeners) *Member {
 	m := &Member{Genesis: genesis, Gate: wire.NewGate(genesis), Registry: transport.NewRegistry()}
 	m.SetChain(chain)
 	m.Registry.VerifyChain = m.Gate.VerifyChain
+	m.Registry.OwnID = chain.Subject().ID()
 	m.Gate.Recall(chain.Hash())
 	for _, a := range known {
 		m.Gate.Recall(a.Chain)
@@ -71,9 +76,14 @@ func (m *Member) SetChain(chain pki.Chain) { m.chain.Store(&chain) }
 // Listening reports whether the node has ports, which it does in server mode.
 func (m *Member) Listening() bool { return m.GossipAddress != "" }
 
+// RedialOwn replaces the node's connection to itself, so that it uses the current certificate. Calls in flight finish on the
+// old one.
+func (m *Member) RedialOwn() { m.OwnPool.Redial(m.Registry.OwnID) }
+
 // Close closes all connections.
 func (m *Member) Close() {
 	m.Pool.Close()
+	m.OwnPool.Close()
 	m.Registry.CloseAll()
 }
 

@@ -177,6 +177,9 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	if m == nil {
 		return // the machine's first turn precedes the pool
 	}
+	if lostMembership {
+		m.Registry.CloseCalls(s.ID()) // the node may lack the revocation record, which would close them
+	}
 	giveUp(now, machine, m.Registry, previous.lastResorts)
 	for _, p := range places {
 		m.Pool.Note(p.ID, p.Estimate)

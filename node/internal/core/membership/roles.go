@@ -35,9 +35,9 @@ type publishedRoles struct {
 // publishRoles replaces the grants, and ends the calls that they no longer allow.
 func (s *Self) publishRoles(machine *gossip.Machine) {
 	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}, standing: map[pki.ID]pki.Chain{}}
-	var chains []pki.Chain
+	chains := []pki.Chain{machine.Contact().Chain} // for the streams that the node has opened to itself
 	if m := s.Member(); m != nil {
-		chains = m.Registry.Chains() // a client-mode caller is rarely in the view
+		chains = append(chains, m.Registry.Chains()...) // a client-mode caller is rarely in the view
 	}
 	for _, e := range machine.Entries() {
 		chains = append(chains, e.Chain)

@@ -209,4 +209,5 @@ func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
 	hosts := machine.Hosts()
 	s.hosts.Store(&hosts)
 	m.Pool.Sweep(IdleConnection, machine.Warm)
+	m.OwnPool.Sweep(IdleConnection, func(pki.ID) bool { return false })
 }

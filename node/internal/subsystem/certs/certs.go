@@ -143,6 +143,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (report.Rotated, erro
 		return out, nil
 	}
 
+	m.RedialOwn()
 	out.Redialled = r.redial(ctx, m)
 	err = r.Loop.Durably(ctx, r.Loop.Do, func(now time.Time, machine *gossip.Machine) error {
 		err := machine.RevokeLeaves(now)

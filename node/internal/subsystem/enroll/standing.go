@@ -193,7 +193,9 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 		err = e.Loop.Flush(ctx, e.Self.DoWithOrder)
 	}
 
-	for _, c := range m.Pool.Clients() { // a call has the roles of the chain in its connection's handshake
+	// A call has the roles of the chain in its connection's handshake.
+	m.RedialOwn()
+	for _, c := range m.Pool.Clients() {
 		m.Pool.Redial(c.ID)
 		if e.Self.HasGrants() {
 			e.Loop.Go(func() { e.presentChain(m, c.ID) })

@@ -152,7 +152,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	}
 
 	peer = strings.Trim(peer, "[]") // as net.JoinHostPort adds them
-	anyPeer := peer == "*" || strings.HasPrefix(peer, "role:")
+	anyPeer := namesManyMembers(peer)
 	to = proxy.Target{From: s.Self.ID(), Service: proxy.ServiceName(service), Allow: config.Allow("*")}
 	if tagged {
 		to.Service += "?" + tags

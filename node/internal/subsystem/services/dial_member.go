@@ -1,0 +1,92 @@
+package services
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/transport"
+)
+
+var (
+	errManyMembers = fmt.Errorf("%w: Dial needs the name or ID of one member; choose one from Node.Providers, "+
+		"or balance calls among them with Node.NewClientAllowing", nodeerr.ErrInvalid)
+
+	errOwnClientMode = fmt.Errorf("%w: this node has joined in client mode, so it has no port on which to call itself", nodeerr.ErrNoPort)
+)
+
+// DialMember returns the shared connection to the member with the given name, ID or ID prefix. That may be this node.
+func (s *Services) DialMember(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
+	if namesManyMembers(peer) {
+		return nil, errManyMembers
+	}
+
+	id, err := s.Resolve(ctx, peer)
+	if err != nil {
+		return nil, err
+	}
+	if id != s.Self.ID() {
+		return s.Channel(id, s.AddressesOf(ctx, id)), nil
+	}
+
+	m := s.Self.Member()
+	if !m.Listening() {
+		return nil, errOwnClientMode
+	}
+	if err := s.lostMembership(ctx); err != nil {
+		return nil, err
+	}
+
+	addresses := transport.OwnPortAddresses(m.GossipAddress)
+	channel := m.OwnPool.Channel(id, addresses, func(context.Context) []string { return addresses })
+	return ownChannel{channel: channel, self: s.Self}, nil
+}
+
+// namesManyMembers reports whether peer is role:NAME or *.
+func namesManyMembers(peer string) bool { return peer == "*" || strings.HasPrefix(peer, "role:") }
+
+// An ownChannel carries the program's calls to the node's own gossip port. It ignores Config.Patient, because a node
+// cannot fall silent to itself.
+type ownChannel struct {
+	channel *transport.Channel
+	self    *membership.Self
+}
+
+// Invoke performs a unary call.
+func (c ownChannel) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if err := c.checkMembership(); err != nil {
+		return err
+	}
+	return c.channel.Invoke(withoutAlternative(ctx), method, args, reply, opts...)
+}
+
+// NewStream starts a streaming call.
+func (c ownChannel) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := c.checkMembership(); err != nil {
+		return nil, err
+	}
+	return c.channel.NewStream(withoutAlternative(ctx), desc, method, opts...)
+}
+
+// withoutAlternative marks a call as unable to fail over. If it needs a role while the node catches up on grants, the port
+// then holds it instead of refusing it.
+func withoutAlternative(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
+}
+
+// checkMembership refuses a call if the node is no longer a member. The port's own check is not enough, because it needs
+// the revocation record, and an evicted node often learns only that its peers reject it.
+func (c ownChannel) checkMembership() error {
+	if c.self.AsCaller().ID.IsZero() {
+		return status.Error(codes.PermissionDenied, "this node is no longer a member, so it cannot call itself")
+	}
+	return nil
+}
