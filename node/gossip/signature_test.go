@@ -27,10 +27,10 @@ func signatureOf(mean ...float64) signature.Signature {
 	return testutil.Must(signature.Of(mean, []float64{1, 2}, 3))
 }
 
-// mustPublish waits for publishSpacing, and then publishes s.
+// mustPublish waits for PublishSpacing, and then publishes s.
 func (tn *testNode) mustPublish(t *testing.T, s signature.Signature) {
 	t.Helper()
-	tn.nw.advance(publishSpacing)
+	tn.nw.advance(PublishSpacing)
 	tn.step(func() {
 		if _, err := tn.Publish(tn.nw.now, s); err != nil {
 			t.Fatal(err)

@@ -9,12 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -170,10 +172,6 @@ func TestApplicationPublishes(t *testing.T) {
 				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
-		publish()
-		if _, err := b.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 9}); !errors.Is(err, nodeerr.ErrBusy) {
-			t.Errorf("second Publish at the same time: got %v, want ErrBusy", err)
-		}
 		if _, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
 			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
@@ -205,15 +203,87 @@ func TestContentHashReachesPeers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := b.PublishSummary(ctx, node.Summary{Hash: 43}); !errors.Is(err, node.ErrBusy) {
-			t.Errorf("second call at the same time: got %v, want ErrBusy", err)
-		}
 		wantHash(42)
+
+		// The hash of a summary that has to wait applies at once.
+		sequence := b.sequence(t)
+		testutil.Must(b.PublishSummary(ctx, node.Summary{Hash: 43}))
+		wantHash(43)
+		if got := b.sequence(t); got != sequence {
+			t.Errorf("got sequence %d, want %d while the summary waits", got, sequence)
+		}
+
 		nw.advance(time.Second)
 		if _, err := b.PublishSummary(ctx, node.Summary{Mean: one, Histogram: one, Count: 1}); err != nil { // without a hash
 			t.Fatal(err)
 		}
 		wantHash(0)
+	})
+}
+
+// startPublisher starts a node whose application publishes its data signature.
+func (nw *testNetwork) startPublisher() *testNode {
+	return nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
+}
+
+// publishMean publishes a summary of one item, and overwrites its slices afterward. It returns the sequence number.
+func (tn *testNode) publishMean(mean float64) uint64 {
+	summary := node.Summary{Mean: []float64{mean}, Histogram: []float64{1}, Count: 1}
+	defer clear(summary.Mean)
+	defer clear(summary.Histogram)
+	return testutil.Must(tn.PublishSummary(tn.nw.t.Context(), summary))
+}
+
+// expectPublished checks the node's latest heartbeat, and the mean of its data signature.
+func (tn *testNode) expectPublished(when string, sequence uint64, mean float32) {
+	tn.nw.t.Helper()
+	s := testutil.Must(tn.parts.Admin().ShowSignature(tn.nw.t.Context(), pki.ID{}))
+	if s.Sequence != sequence || s.Mean[0] != mean {
+		tn.nw.t.Errorf("%s: got sequence %d and mean %v, want %d and %v", when, s.Sequence, s.Mean[0], sequence, mean)
+	}
+}
+
+// The last valid summary of a burst is published 50 ms after the first, and produces only one heartbeat.
+func TestEarlySummaryWaits(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		t, n := nw.t, nw.startPublisher()
+		first := n.publishMean(1)
+		for _, mean := range []float64{2, 3} {
+			nw.advance(20 * time.Millisecond)
+			if got := n.publishMean(mean); got != first {
+				t.Errorf("an early call: got sequence %d, want %d", got, first)
+			}
+		}
+		invalid := node.Summary{Mean: []float64{math.NaN()}, Histogram: []float64{1}, Count: 1}
+		if _, err := n.PublishSummary(t.Context(), invalid); !errors.Is(err, node.ErrInvalid) {
+			t.Errorf("an early call with NaN: got %v, want ErrInvalid", err)
+		}
+
+		nw.advance(9 * time.Millisecond)
+		n.expectPublished("after 49 ms", first, 1)
+		nw.advance(2 * time.Millisecond)
+		n.expectPublished("after 51 ms", first+1, 3)
+		nw.advance(10 * time.Second)
+		n.expectPublished("without further calls", first+1, 3)
+	})
+}
+
+// A waiting summary never overwrites a newer one, even if a busy event loop handles the newer one first.
+func TestWaitingSummaryYieldsToNewer(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		n := nw.startPublisher()
+		// After a stall, a heartbeat is allowed, and the loop chooses at random between its timer and the next job.
+		stall := func(time.Time, *gossip.Machine) { time.Sleep(gossip.PublishSpacing) }
+		for range 50 {
+			n.publishMean(1)
+			n.publishMean(2)
+			n.parts.Loop.Post(stall)
+			go n.publishMean(3)
+			synctest.Wait()
+			n.parts.Loop.Post(stall)
+			nw.advance(time.Second)
+			n.expectPublished("after the newer call", n.sequence(nw.t), 3)
+		}
 	})
 }
 

@@ -151,6 +151,8 @@ type AdminClient interface {
 	// ShowSignature returns the full data signature of this node, or fetches it from a peer.
 	ShowSignature(ctx context.Context, in *ShowSignatureRequest, opts ...grpc.CallOption) (*ShowSignatureResponse, error)
 	// PublishSignature publishes an application's data signature, which also produces a heartbeat.
+	// Within 50 ms of the last heartbeat, it returns that one's sequence. The hash then applies at once, and
+	// the rest when the 50 ms have passed, unless a later call has replaced it.
 	PublishSignature(ctx context.Context, in *PublishSignatureRequest, opts ...grpc.CallOption) (*PublishSignatureResponse, error)
 	// LoadData loads samples atomically. Nothing changes until a message sets commit.
 	LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error)
@@ -933,6 +935,8 @@ type AdminServer interface {
 	// ShowSignature returns the full data signature of this node, or fetches it from a peer.
 	ShowSignature(context.Context, *ShowSignatureRequest) (*ShowSignatureResponse, error)
 	// PublishSignature publishes an application's data signature, which also produces a heartbeat.
+	// Within 50 ms of the last heartbeat, it returns that one's sequence. The hash then applies at once, and
+	// the rest when the 50 ms have passed, unless a later call has replaced it.
 	PublishSignature(context.Context, *PublishSignatureRequest) (*PublishSignatureResponse, error)
 	// LoadData loads samples atomically. Nothing changes until a message sets commit.
 	LoadData(grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]) error

@@ -38,7 +38,7 @@ func (s *Store) Publish(n *node.Node, period time.Duration) {
 		if err == nil {
 			_, err = n.PublishSummary(context.Background(), summary)
 		}
-		if err != nil && !errors.Is(err, node.ErrStopped) && !errors.Is(err, node.ErrBusy) {
+		if err != nil && !errors.Is(err, node.ErrStopped) {
 			slog.Error("failed to publish summary", "error", err)
 		}
 		select {

@@ -45,17 +45,24 @@ type Publisher struct {
 	Config
 	scanned atomic.Pointer[signature.Signature] // from the last scan of the samples; nil during one
 	failure atomic.Pointer[error]               // why the last scan failed; nil if it did not
+
+	waiting *publication // owned by the event loop; nil if there is none
 }
 
 // New returns a Publisher. It starts no goroutines.
 func New(cfg Config) *Publisher { return &Publisher{Config: cfg} }
 
-// Hooks keeps the hash of the samples current, and produces a heartbeat as soon as a paused process resumes.
+// Hooks keeps the hash of the samples current, produces a heartbeat as soon as a paused process resumes, and
+// publishes an application's waiting signature when it is due.
 func (p *Publisher) Hooks() driver.Hooks {
-	return driver.Hooks{Before: func(now time.Time, machine *gossip.Machine) {
-		p.refreshHash(machine)
-		p.catchUp(now, machine)
-	}}
+	return driver.Hooks{
+		Before: func(now time.Time, machine *gossip.Machine) {
+			p.refreshHash(machine)
+			p.catchUp(now, machine)
+		},
+		Deadline: p.waitingDue,
+		Timer:    p.publishWaiting,
+	}
 }
 
 // refreshHash gives the state machine the hash of the samples as of their latest commit. It runs before every turn
@@ -66,41 +73,18 @@ func (p *Publisher) refreshHash(machine *gossip.Machine) {
 	}
 }
 
-// Publish sets an application's data signature and content hash. It returns the sequence number of
-// the heartbeat.
-func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, count, hash uint64) (sequence uint64, err error) {
-	if p.Life.Stopped.Reached() {
-		return 0, fmt.Errorf("publish signature: %w", nodeerr.ErrStopped)
-	}
-	if p.Settings().Signature.Source != config.SourceApplication {
-		return 0, fmt.Errorf("publish signature: %w: %w", nodeerr.ErrInvalid, nodeerr.ErrSource)
-	}
-	s, err := signature.Of(mean, histogram, count)
-	if err != nil {
-		return 0, fmt.Errorf("publish signature: %w: %w", nodeerr.ErrInvalid, err)
-	}
-	return p.publish(ctx, s, func() uint64 { return hash })
-}
-
-// publish hands a signature and a content hash to the state machine. It waits while the event loop's inbox is
-// full instead of failing, so that a flood of requests cannot stop the heartbeat. It reads the hash after that wait.
-func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash func() uint64) (sequence uint64, err error) {
+// inLoop runs a publication in the event loop, unless the node is not a member or is leaving. It waits while the
+// loop's inbox is full instead of failing, so that a flood of requests cannot stop the heartbeat.
+func (p *Publisher) inLoop(ctx context.Context, publish driver.Operation) error {
 	if _, err := p.Self.Require(); err != nil {
-		return 0, fmt.Errorf("publish signature: %w", err)
+		return fmt.Errorf("publish signature: %w", err)
 	}
-	err = driver.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, m *gossip.Machine) (err error) {
-		if m.Contact().Left {
+	return driver.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, machine *gossip.Machine) error {
+		if machine.Contact().Left {
 			return fmt.Errorf("publish signature: %w", nodeerr.ErrStopped)
 		}
-		if sequence, err = m.Publish(now, s); err == nil {
-			m.Hold(hash())
-		}
-		return err
+		return publish(now, machine)
 	})
-	if errors.Is(err, gossip.ErrHasty) {
-		err = fmt.Errorf("%w: %w", nodeerr.ErrBusy, err)
-	}
-	return sequence, err
 }
 
 // ScanSamples reads some of the stored samples once per signature.period, and then publishes the
@@ -131,7 +115,10 @@ func (p *Publisher) ScanSamples() {
 
 		s := sum.Signature()
 		p.scanned.Store(&s)
-		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash)
+		err = p.inLoop(context.Background(), func(now time.Time, machine *gossip.Machine) error {
+			_, err := machine.Publish(now, s) // refreshHash has just set the hash
+			return err
+		})
 		if errors.Is(err, nodeerr.ErrStopped) {
 			return
 		}
