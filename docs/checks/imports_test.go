@@ -71,6 +71,7 @@ var layers = map[string]int{
 	"node/fanout":                     1,
 	"node/internal/call/balance":      1,
 	"node/internal/call/drain":        1,
+	"node/internal/call/readiness":    1,
 	"node/internal/conn/flowctl":      1,
 	"node/internal/conn/patience":     1,
 	"node/internal/conn/refusal":      1,

@@ -166,7 +166,7 @@ const (
 	KindTags       Kind = "tags"        // a peer changed its tags
 	KindHandler    Kind = "handler"     // an event handler failed
 	KindDimension  Kind = "dimension"   // peers hold data of another dimension, or no longer do
-	KindBackend    Kind = "backend"     // the backend of one of this node's routes failed or recovered
+	KindBackend    Kind = "backend"     // a route's backend or a Go service on this node failed or recovered
 	KindDenied     Kind = "denied"      // an allow list refused a call or a provider
 	KindOverloaded Kind = "overloaded"  // this node ended calls to stay within proxy.memory
 	KindRoles      Kind = "roles"       // the roles of a peer or of this node changed

@@ -240,6 +240,40 @@ func BenchmarkCallsAtOnce(b *testing.B) {
 	reportCalls(b, spent)
 }
 
+// BenchmarkReadiness compares a call to a Go service with one whose program has a health server. That server does not
+// know the service, so each call causes two checks. The two calls alternate.
+func BenchmarkReadiness(b *testing.B) {
+	way := func(name string, registerOthers func(grpc.ServiceRegistrar)) benchWay {
+		register := func(r grpc.ServiceRegistrar) {
+			benchService(r, benchOwn)
+			registerOthers(r)
+		}
+		far := benchNode(b, "far", instance.Options{Services: register, Allow: openServices}, func(*config.Config) {})
+		token, _, err := far.Nominate(b.Context(), node.NominateRequest{})
+		testutil.NoError(b, err)
+		near := benchNode(b, "near", instance.Options{Token: token.Reveal()}, func(*config.Config) {})
+		return benchWay{name, testutil.Must(near.Dial(b.Context(), "far")), benchOwn}
+	}
+	ways := []benchWay{way("plain", func(grpc.ServiceRegistrar) {}), way("checked", registerHealth)}
+	message := wrapperspb.Bytes(make([]byte, 100))
+
+	spent := map[string][]time.Duration{}
+	for b.Loop() {
+		slices.Reverse(ways)
+		for _, w := range ways {
+			began := time.Now()
+			w.call(b, message)
+			spent[w.name] = append(spent[w.name], time.Since(began))
+		}
+	}
+
+	plain, checked := medianMicros(spent["plain"]), medianMicros(spent["checked"])
+	b.ReportMetric(plain, "plain-µs")
+	b.ReportMetric(checked, "checked-µs")
+	b.ReportMetric(checked/plain, "checked/plain")
+	b.ReportMetric(0, "ns/op")
+}
+
 // BenchmarkRoleCheck compares a forwarded call between members without grants, whose lists allow
 // everyone, with one whose forward and route each require a role. The two alternate.
 func BenchmarkRoleCheck(b *testing.B) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 )
@@ -22,7 +23,8 @@ type checks struct {
 	authorizer *authorizer
 	recoverer  recoverer
 	traffic    *traffic
-	rule       *inflight.Rule // of the service
+	rule       *inflight.Rule   // of the service
+	readiness  *readiness.Probe // of the service; nil if it is always ready
 	ownUnary   grpc.UnaryServerInterceptor
 	ownStream  grpc.StreamServerInterceptor
 }
@@ -56,7 +58,8 @@ func (c checks) wrap(s service) *grpc.ServiceDesc {
 	return desc
 }
 
-// guard returns a handler that runs handle if the caller is authorized and the service's rule admits the call.
+// guard returns a handler that runs handle if the caller is authorized, the service's rule admits the call,
+// and the service is ready.
 func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(impl any, stream grpc.ServerStream) (err error) {
 		defer c.recoverer.Catch(name, &err)
@@ -80,6 +83,13 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		}
 
 		tracked.call.Audit(ctx)
+
+		// This comes after the rule, so that only an allowed caller can cause a check or learn its result.
+		if err := c.readiness.Admit(); err != nil {
+			inflight.MarkUnsent(stream)
+			return tracked.call.End(err)
+		}
+
 		tracked.call.Watch(inflight.Request, flowctl.Inbound(ctx))
 
 		// Hide the grants header from the application.

@@ -9,10 +9,12 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -88,6 +90,14 @@ func (s Services) Names() []string {
 	return names
 }
 
+// Health returns the application's health server, which can be called without its interceptors. It returns nil if
+// there is none, or if its implementation does not use gRPC's own message types.
+func (s Services) Health() readiness.Server {
+	registered := lists.Find(s.list, func(s service) bool { return s.desc.ServiceName == healthpb.Health_ServiceDesc.ServiceName })
+	server, _ := registered.impl.(readiness.Server)
+	return server
+}
+
 // addTo registers the services behind the node's checks.
 func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	c.ownUnary, c.ownStream = chainUnary(s.Unary), chainStream(s.Streams)
@@ -96,6 +106,7 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 		if c.rule == nil {
 			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.List{})
 		}
+		c.readiness = config.Probes[service.desc.ServiceName]
 		server.RegisterService(c.wrap(service), service.impl)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/pki"
@@ -78,6 +79,8 @@ type ServerConfig struct {
 	// without a rule allows no one.
 	Calls *inflight.Tracker
 	Rules map[string]*inflight.Rule
+	// Probes holds the readiness check of each of the Services; one without a probe is always ready.
+	Probes map[string]*readiness.Probe
 	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its
 	// membership. It must not block.
 	Evicted func(chain []byte)
@@ -176,11 +179,14 @@ func NewRegistrationServer(c ServerConfig) *grpc.Server {
 func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	method, _ := grpc.Method(s.Context())
 	caller, isMember := MemberFrom(s.Context())
-	// A member calls CheckMethod to test its path to a service. The service's rule answers, and no handler runs.
+	// A member calls CheckMethod to test its path to a service. The service's rule and probe answer, and no handler runs.
 	service, isCheck := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod)
 	if isMember && isCheck && c.Rules[service] != nil {
 		inflight.MarkUnsent(s)
-		return c.Rules[service].Check(s.Context(), caller)
+		if err := c.Rules[service].Check(s.Context(), caller); err != nil {
+			return err
+		}
+		return c.Probes[service].Admit()
 	}
 	if isMember && c.Routes != nil && !reserved(method) {
 		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)

@@ -174,6 +174,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 		Source: n.Self, Registry: m.Registry, Log: n.Log, MaxConnectionAge: cfg.Leaf.Life / 6,
 		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.Self.OldRelease,
 		Services: n.Services.Registered, Limits: n.Services.Limits, Calls: n.Services.Calls, Rules: n.Services.Rules,
+		Probes: n.Services.Probes,
 	}
 
 	n.Relays.Hub.Expect(n.opt.inherited.Edges())

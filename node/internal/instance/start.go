@@ -53,6 +53,7 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 	if err := n.setUp(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
 	}
+	n.Services.WatchReadiness(ctx)
 
 	go n.run()
 	if err := n.enter(ctx); err != nil {

@@ -7,7 +7,6 @@
 package services
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,36 +14,26 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc/encoding"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
-)
-
-// Every change of a backend's health costs the whole network a member record, so changes are spaced
-// out. A recovery waits less, because callers cannot reach the backend until they learn of it.
-const (
-	withdrawEvery = 10 * time.Second
-	restoreEvery  = time.Second
 )
 
 // Config lists what Services needs.
@@ -102,7 +91,8 @@ type Services struct {
 	Config
 	Calls    *inflight.Tracker
 	Limits   transport.Limits
-	Rules    map[string]*inflight.Rule // of the registered services; the keys never change
+	Rules    map[string]*inflight.Rule   // of the registered services; the keys never change
+	Probes   map[string]*readiness.Probe // of the registered services that a health server can withdraw; never changes
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
@@ -118,7 +108,7 @@ type Services struct {
 
 	// Owned by the event loop.
 	listeners map[string]*proxy.Listener
-	withdrawn map[string]bool // routes that the member record lists as unhealthy
+	withdrawn map[string]bool // routes and registered services that the member record lists as unhealthy
 	changedAt time.Time       // of withdrawn
 	recheck   *time.Timer
 }
@@ -149,6 +139,7 @@ func New(cfg Config) *Services {
 	for _, name := range s.Registered.Names() {
 		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
 	}
+	s.Probes = probesOf(s.Registered, s.Log)
 
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
 		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
@@ -180,86 +171,6 @@ func (s *Services) Own() []string {
 	return slices.AppendSeq(s.Registered.Names(), maps.Keys(s.listeners))
 }
 
-// otherServices is the key of Options.Allow whose list covers the services without an entry.
-const otherServices = "*"
-
-// ListsOf returns the allow list of each registered service, given Options.Allow. It fails if a service has none.
-// It also rejects a list for an unknown service, because a typo would give the intended one the list of "*".
-func ListsOf(registered []string, given map[string]config.AllowList) (map[string]config.AllowList, error) {
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if name != otherServices && !slices.Contains(registered, name) {
-			err := fmt.Errorf("allow list of %q: the service is not registered in Options.Services", name)
-			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
-		}
-		if err := membership.CheckList(given[name]); err != nil {
-			return nil, fmt.Errorf("allow list of %q: %w", name, err)
-		}
-	}
-
-	lists := map[string]config.AllowList{}
-	for _, name := range registered {
-		lists[name] = cmp.Or(given[name], given[otherServices])
-		if !lists[name].IsSet() {
-			err := fmt.Errorf(`service %q has no allow list; add one to Options.Allow, under that name or "*"`, name)
-			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
-		}
-	}
-	return lists, nil
-}
-
-// SetAllow replaces the allow list of a registered service or a listener.
-func (s *Services) SetAllow(service string, list config.AllowList) error {
-	if err := membership.CheckList(list); err != nil {
-		return fmt.Errorf("allow list of %q: %w", service, err)
-	}
-	if s.Rules[service] == nil {
-		return s.setListenerAllow(proxy.ServiceName(service), list)
-	}
-
-	s.Rules[service].SetAllow(allow.Of(list))
-	s.setList(service, list)
-	return nil
-}
-
-// setList records the allow list of one of the program's services. The zero list removes the record.
-func (s *Services) setList(service string, list config.AllowList) {
-	s.mu.Lock()
-	s.lists[service] = list
-	if !list.IsSet() {
-		delete(s.lists, service)
-	}
-	s.mu.Unlock()
-	s.ListsChanged()
-}
-
-// allLists returns the allow lists of all routes, forwards, handlers and registered services.
-func (s *Services) allLists() (lists []config.AllowList) {
-	settings := s.Settings()
-	for _, rule := range slices.Concat(settings.Routes, settings.Forwards) {
-		lists = append(lists, rule.Allow)
-	}
-	for _, h := range settings.On {
-		lists = append(lists, h.AllowList())
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.AppendSeq(lists, maps.Values(s.lists))
-}
-
-// Listed returns the IDs in all allow lists.
-func (s *Services) Listed() (ids []pki.ID) {
-	for _, list := range s.allLists() {
-		named, _ := list.IDs()
-		ids = append(ids, named...)
-	}
-	return ids
-}
-
-// AwaitsRoles reports whether an allow list names a role, and the node has not synchronized its grants yet.
-func (s *Services) AwaitsRoles() bool {
-	return !s.Self.RolesSynchronized() && slices.ContainsFunc(s.allLists(), func(l config.AllowList) bool { return len(l.Roles()) > 0 })
-}
-
 // Recheck ends the calls, and then the connections, that the allow lists no longer accept.
 func (s *Services) Recheck() {
 	s.Calls.Recheck()
@@ -268,110 +179,6 @@ func (s *Services) Recheck() {
 	if m := s.Self.Member(); m != nil {
 		m.Registry.CloseDisallowed()
 	}
-}
-
-// Offers returns the services that the node advertises with the given routes, sorted by name.
-func (s *Services) Offers(routes []config.Passage) []view.Offer {
-	routes = slices.Clip(routes)
-	for service := range s.listeners {
-		routes = append(routes, config.Passage{Service: service, Protocol: config.ProtocolTCP})
-	}
-	return OffersOf(s.Registered.Names(), routes, s.withdrawn)
-}
-
-// OffersOf is like [Services.Offers] for a node with the given registered services and unhealthy routes.
-func OffersOf(registered []string, routes []config.Passage, unhealthy map[string]bool) (offers []view.Offer) {
-	var gzip view.OfferFlags
-	if encoding.GetCompressor("gzip") != nil {
-		gzip = view.OfferGzip
-	}
-
-	for _, name := range registered {
-		offers = append(offers, view.Offer{Name: name, Flags: gzip})
-	}
-
-	for _, r := range routes {
-		o := view.Offer{Name: r.Service, Flags: gzip | view.OfferChecked}
-		switch {
-		case r.TCP():
-			o.Flags = view.OfferTCP
-		case r.NoHealthCheck:
-			o.Flags = gzip
-		}
-		if r.Protocol == config.ProtocolGRPCApp {
-			o.Flags |= view.OfferApplication | view.OfferTCP
-		}
-		if r.Balance == config.BalanceConnection {
-			o.Flags |= view.OfferConnections
-		}
-		if unhealthy[r.Service] || r.Drain {
-			o.Flags |= view.OfferUnhealthy
-		}
-		offers = append(offers, o)
-	}
-
-	slices.SortFunc(offers, func(a, b view.Offer) int { return strings.Compare(a.Name, b.Name) })
-	return offers
-}
-
-// AdvertiseHealth updates the member record with the health of the backends, now or as soon as the
-// last update is old enough. It runs in the event loop.
-func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
-	unhealthy := map[string]bool{}
-	for _, r := range s.Routes.Status() {
-		if r.Health == proxy.Unhealthy {
-			unhealthy[r.Service] = true
-		}
-		// A draining route is advertised as unhealthy anyway, so its changes cost no member record and need not wait. Its
-		// backend's state is then advertised by the reload that undoes the drain.
-		if r.Drain && unhealthy[r.Service] {
-			s.withdrawn[r.Service] = true
-		} else if r.Drain {
-			delete(s.withdrawn, r.Service)
-		}
-	}
-
-	if machine == nil || s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.withdrawn) {
-		return
-	}
-
-	due := s.changedAt.Add(withdrawEvery)
-	for service := range s.withdrawn {
-		if !unhealthy[service] {
-			due = s.changedAt.Add(restoreEvery)
-		}
-	}
-
-	if !now.Before(due) {
-		before := s.withdrawn
-		s.withdrawn, s.changedAt = unhealthy, now
-		err := s.Advertise(now, machine)
-		if err == nil {
-			return
-		}
-		s.Log.Warn("failed to advertise the health of backends", "error", err)
-		s.withdrawn = before
-		due = now.Add(withdrawEvery)
-	}
-
-	if s.recheck != nil {
-		s.recheck.Stop()
-	}
-	// The change is too early, or could not be advertised. Try again when it is due.
-	s.recheck = time.AfterFunc(due.Sub(now), func() { s.Loop.Post(s.AdvertiseHealth) })
-}
-
-// reportBackend emits an event about a change in a backend's health, and has the change advertised.
-func (s *Services) reportBackend(r proxy.RouteStatus) {
-	event := gossip.Notice{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the backend of " + r.Service + " has recovered"}
-	if r.Health == proxy.Unhealthy {
-		event.Severity, event.Detail = gossip.Warning, fmt.Sprintf("the backend of %s is unhealthy: %s", r.Service, r.Error)
-	}
-	if r.Drain { // the backend may have been stopped on purpose
-		event.Severity = gossip.Info
-	}
-	s.Events.Emit(event, "service", r.Service, "backend", r.Address)
-	s.Loop.Post(s.AdvertiseHealth)
 }
 
 // reportDenial emits an event about a caller or provider that an allow list has denied.
