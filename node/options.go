@@ -28,8 +28,8 @@ type Options struct {
 	// warns through [slog.Default] if it cannot join, is evicted or ignores an option.
 	Log *slog.Logger
 
-	// Setup is called before the node starts serving. Use it to pass the node to your service
-	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
+	// Setup is called before the node starts serving. Use it to call [Node.RegisterService] for a
+	// server that needs the node, or [Node.HandleQuery] or [Node.SetTags]. Methods that need the
 	// network, such as [Node.Peers] and [Node.Query], fail with [ErrNoNetwork], so call them
 	// once Start has returned. The node does not run until Setup returns, so wait for events only in
 	// another goroutine. If Setup returns an error, Start fails.
@@ -45,13 +45,16 @@ type Options struct {
 	//
 	// Messages are limited by proxy.max_message, and a call's headers to 32 KiB. To serve
 	// reflection, call reflection.Register(r.(reflection.GRPCServer)) on the argument r.
+	//
+	// If the program registers grpc.health.v1.Health, the node calls its Check every second and before
+	// each call to another service. A service that is NOT_SERVING gets no new calls, and callers fail over.
 	Services func(grpc.ServiceRegistrar)
 
 	// GRPCServer is like Services, for older generated code that needs a *grpc.Server. Everything that
 	// applies to Services applies to it too. The server only collects services and cannot be started.
 	GRPCServer func(*grpc.Server)
 
-	// Allow names the members that may call the services that Services registers. Others get
+	// Allow names the members that may call the services that Services or Setup registers. Others get
 	// PermissionDenied. Its keys are full service names, or "*" for the services without an entry.
 	// [Start] fails with [ErrInvalid] if a service has no list. See also [Node.SetAllow].
 	Allow map[string]AllowList

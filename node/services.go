@@ -18,7 +18,20 @@ type AllowList = config.AllowList
 // no entries, it allows no one.
 func Allow(entries ...string) AllowList { return config.Allow(entries...) }
 
-// SetAllow replaces the allow list of a service in Options.Services or of a listener, and ends the calls
+// RegisterService makes the node a [grpc.ServiceRegistrar] during Options.Setup, for a server that needs the node:
+//
+//	opt.Setup = func(n *node.Node) error {
+//		pb.RegisterShardServer(n, newShard(n))
+//		return nil
+//	}
+//
+// The rules of Options.Services apply: [Start] fails if the service is invalid or has no allow list. The list comes from
+// Options.Allow, or from [Node.SetAllow] later in Setup. RegisterService panics once Setup has returned.
+func (n *Node) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	n.instance().Services.Register(desc, impl)
+}
+
+// SetAllow replaces the allow list of a registered service or of a listener, and ends the calls
 // and connections that the new list does not allow. It returns [ErrInvalid] if the service or the list is invalid.
 // To change the allow list of a route or forward, use [Node.Reload].
 func (n *Node) SetAllow(service string, allow AllowList) error {

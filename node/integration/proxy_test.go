@@ -532,7 +532,7 @@ func TestRouteConflictsWithAGoService(t *testing.T) {
 		a := nw.newNode(1)
 		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
 		_, err := node.Start(nw.t.Context(), a.dir, a.cfg, node.Options{Services: new(echoService).register, Allow: openServices})
-		if want := `open node: route "test.Echo": the program already serves it through Options.Services or Node.Listen`; err == nil || err.Error() != want {
+		if want := `start node: route "test.Echo": the program already serves it, as a gRPC service or through Node.Listen`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

@@ -68,7 +68,7 @@ func echoDesc(name string) *grpc.ServiceDesc {
 // serveEcho starts a Gossip server that also offers the echo service. Each change function may edit its configuration.
 func (n *testNode) serveEcho(e *echo, change ...func(*ServerConfig)) *testNode {
 	n.nw.t.Helper()
-	services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) }})
+	services, err := collectAll(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) }})
 	if err != nil {
 		n.nw.t.Fatal(err)
 	}

@@ -91,7 +91,7 @@ func TestDescriptorsCannotBypassAuthorization(t *testing.T) {
 					callers = append(callers, caller.ID)
 					return nil
 				}}
-				services, err := CollectServices(program(func(r grpc.ServiceRegistrar) { register(r, e) }))
+				services, err := collectAll(program(func(r grpc.ServiceRegistrar) { register(r, e) }))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -139,7 +139,7 @@ func testInterceptors(t *testing.T, program registerFunc) {
 			p := program(c.Services.Register)
 			p.Unary, p.Streams = unary, streams
 			var err error
-			if c.Services, err = CollectServices(p); err != nil {
+			if c.Services, err = collectAll(p); err != nil {
 				t.Error(err)
 			}
 		})
@@ -155,10 +155,10 @@ func testInterceptors(t *testing.T, program registerFunc) {
 			t.Errorf("got %q, want %q", seen, want)
 		}
 	})
-	if _, err := CollectServices(Program{Unary: []grpc.UnaryServerInterceptor{nil}}); err == nil {
+	if _, err := collectAll(Program{Unary: []grpc.UnaryServerInterceptor{nil}}); err == nil {
 		t.Error("a nil unary interceptor was accepted")
 	}
-	if _, err := CollectServices(Program{Streams: []grpc.StreamServerInterceptor{nil}}); err == nil {
+	if _, err := collectAll(Program{Streams: []grpc.StreamServerInterceptor{nil}}); err == nil {
 		t.Error("a nil stream interceptor was accepted")
 	}
 }
@@ -216,7 +216,7 @@ func testPanics(t *testing.T, program registerFunc) {
 				return errors.Join(err, s.SendMsg(out))
 			}})
 		}
-		services, err := CollectServices(program(func(r grpc.ServiceRegistrar) { r.RegisterService(desc, nil) }))
+		services, err := collectAll(program(func(r grpc.ServiceRegistrar) { r.RegisterService(desc, nil) }))
 		if err != nil {
 			t.Fatal(err)
 		}

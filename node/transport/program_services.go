@@ -45,39 +45,45 @@ type service struct {
 	adopted bool // its unary methods are in desc.Streams, and run the interceptors themselves
 }
 
-// CollectServices calls p.Server and p.Register to collect an application's services, and returns
+// A Collector gathers an application's services until [Collector.End]. It is not safe for concurrent use before that.
+type Collector struct {
+	Services
+	server *grpc.Server // lists all services, for reflection
+}
+
+// CollectServices calls p.Server and p.Register to collect an application's first services, and returns
 // all errors in them. gRPC's own server would exit the process instead.
 //
 // p.Server gets a stopped server, whose handlers are then wrapped like any others. Passing it the real server would
 // make authorization depend on interceptors, which a service descriptor can ignore. A second server behind an
 // in-memory connection would copy every message, and could not recover from every panic.
-func CollectServices(p Program) (Services, error) {
+func CollectServices(p Program) (*Collector, error) {
 	p.Unary, p.Streams = slices.Clone(p.Unary), slices.Clone(p.Streams)
 	if i := slices.IndexFunc(p.Unary, func(f grpc.UnaryServerInterceptor) bool { return f == nil }); i >= 0 {
-		return Services{}, fmt.Errorf("unary interceptor %d is nil", i)
+		return nil, fmt.Errorf("unary interceptor %d is nil", i)
 	}
 	if i := slices.IndexFunc(p.Streams, func(f grpc.StreamServerInterceptor) bool { return f == nil }); i >= 0 {
-		return Services{}, fmt.Errorf("stream interceptor %d is nil", i)
+		return nil, fmt.Errorf("stream interceptor %d is nil", i)
 	}
 
-	c := collector{Services: Services{Program: p, methods: map[string]bool{}}, server: stoppedServer(p.Unary)}
+	c := &Collector{Services: Services{Program: p, methods: map[string]bool{}}, server: stoppedServer(p.Unary)}
+	r := programRegistrar{collector: c}
 	if p.Server != nil {
 		p.Server(c.server)
 		list, err := adopt(c.server)
 		if err != nil {
-			return Services{}, err
+			return nil, err
 		}
 		for _, s := range list {
-			c.add(s)
+			r.errs = append(r.errs, c.add(s))
 		}
 	}
 	if p.Register != nil {
-		p.Register(&c)
+		p.Register(&r)
 	}
 
-	c.ended = true
-	_ = c.server.Serve(new(net.TCPListener)) // fails at once, and makes gRPC refuse later registrations
-	return c.Services, errors.Join(c.errs...)
+	r.ended = true
+	return c, errors.Join(r.errs...)
 }
 
 // None reports whether s is empty.
@@ -111,46 +117,68 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	}
 }
 
-// collector is the grpc.ServiceRegistrar that an application's register function receives.
-type collector struct {
-	Services
-	server *grpc.Server // lists all services, for reflection
-	errs   []error
-	ended  bool
+// A programRegistrar is the grpc.ServiceRegistrar that an application's register function receives.
+type programRegistrar struct {
+	collector *Collector
+	errs      []error
+	ended     bool
 }
 
-// GetServiceInfo makes the collector a reflection.GRPCServer.
-func (c *collector) GetServiceInfo() map[string]grpc.ServiceInfo { return c.server.GetServiceInfo() }
+// GetServiceInfo makes the registrar a reflection.GRPCServer. The result includes the services that are added later.
+func (r *programRegistrar) GetServiceInfo() map[string]grpc.ServiceInfo {
+	return r.collector.server.GetServiceInfo()
+}
 
-// RegisterService adds a service. It panics after CollectServices has returned, because the service
-// would never be served. gRPC's own server also treats that as fatal.
-func (c *collector) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	if c.ended {
+// RegisterService adds a service. It panics after CollectServices has returned, because nothing would
+// check the service. gRPC's own server also treats a late registration as fatal.
+func (r *programRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	if r.ended {
 		panic(fmt.Sprintf("service %q: registered after the node was opened", desc.ServiceName))
 	}
-	descCopy := *desc
-	descCopy.Methods, descCopy.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
-	c.add(service{desc: descCopy, impl: impl})
+	r.errs = append(r.errs, r.collector.Add(desc, impl))
 }
 
-// add collects a service, or records the error if the service is invalid.
-func (c *collector) add(s service) {
-	name := s.desc.ServiceName
-	if err := c.check(&s.desc, s.impl); err != nil {
-		c.errs = append(c.errs, fmt.Errorf("service %q: %w", name, err))
-		return
+// Add collects a service, unless it is invalid.
+func (c *Collector) Add(desc *grpc.ServiceDesc, impl any) error {
+	descCopy := *desc
+	descCopy.Methods, descCopy.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
+	return c.add(service{desc: descCopy, impl: impl})
+}
+
+// End makes the services final. It fails if the application has kept the server that Program.Server received, and has
+// registered a service there since. That service would never be served.
+func (c *Collector) End() error {
+	_ = c.server.Serve(new(net.TCPListener)) // fails at once, and makes gRPC refuse later registrations
+	names := c.Names()
+	for name := range c.server.GetServiceInfo() {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("service %q: registered after Options.GRPCServer returned; in Options.Setup, register it on the node", name)
+		}
 	}
+	return nil
+}
+
+// add is like Add for a service whose descriptor the application can no longer change.
+func (c *Collector) add(s service) error {
+	name := s.desc.ServiceName
+	if err := c.check(s); err != nil {
+		return fmt.Errorf("service %q: %w", name, err)
+	}
+
 	c.list = append(c.list, s)
 	if !s.adopted { // an adopted service is already registered with c.server
 		c.server.RegisterService(&s.desc, nil)
 	}
-	for _, m := range c.GetServiceInfo()[name].Methods {
+	for _, m := range c.server.GetServiceInfo()[name].Methods {
 		c.methods["/"+name+"/"+m.Name] = true
 	}
+	return nil
 }
 
 // check returns an error if a service cannot be added to those collected so far.
-func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
+func (c *Collector) check(s service) error {
+	desc, impl := s.desc, s.impl
+	_, listed := c.server.GetServiceInfo()[desc.ServiceName]
 	switch {
 	case desc.ServiceName == "":
 		return errors.New("the service name is empty")
@@ -158,7 +186,7 @@ func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 		return errors.New("the packages g2g and g2g.* are reserved")
 	case len(c.list) >= view.MaxServes:
 		return fmt.Errorf("too many services (maximum %d per node)", view.MaxServes)
-	case slices.ContainsFunc(c.list, func(s service) bool { return s.desc.ServiceName == desc.ServiceName }):
+	case listed && !s.adopted:
 		return errors.New("registered twice")
 	case pki.CheckServiceName(desc.ServiceName) != nil: // it could not be advertised to peers
 		return pki.CheckServiceName(desc.ServiceName)

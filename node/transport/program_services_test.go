@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -23,6 +24,15 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// collectAll returns the services of a program that adds none later.
+func collectAll(p Program) (Services, error) {
+	c, err := CollectServices(p)
+	if c == nil {
+		return Services{}, err
+	}
+	return c.Services, cmp.Or(err, c.End())
+}
+
 // CollectServices rejects empty, reserved and duplicate names and implementations of the wrong type.
 func TestServicesAreChecked(t *testing.T) {
 	// Each case registers a service after test.First. An empty want means that the service is accepted.
@@ -34,7 +44,7 @@ func TestServicesAreChecked(t *testing.T) {
 		{"test.First", `service "test.First": registered twice`},
 		{"g2gether.Echo", ""},
 	} {
-		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
+		services, err := collectAll(Program{Register: func(r grpc.ServiceRegistrar) {
 			r.RegisterService(echoDesc("test.First"), &echo{})
 			r.RegisterService(echoDesc(c.name), &echo{})
 		}})
@@ -46,7 +56,7 @@ func TestServicesAreChecked(t *testing.T) {
 		}
 	}
 	// All errors are reported together. time.Time stands for an implementation of the wrong type.
-	_, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
+	_, err := collectAll(Program{Register: func(r grpc.ServiceRegistrar) {
 		r.RegisterService(echoDesc("test.A"), time.Now())
 		r.RegisterService(echoDesc("g2g.B"), &echo{})
 	}})
@@ -54,7 +64,7 @@ func TestServicesAreChecked(t *testing.T) {
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if services, err := CollectServices(Program{}); err != nil || !services.None() {
+	if services, err := collectAll(Program{}); err != nil || !services.None() {
 		t.Errorf("empty Program: got error %v, want none and no services", err)
 	}
 }
@@ -62,7 +72,7 @@ func TestServicesAreChecked(t *testing.T) {
 // Services from Program.Server pass the same checks as those from Program.Register, and the application cannot start
 // the server that it receives.
 func TestServicesOfAServerAreChecked(t *testing.T) {
-	_, err := CollectServices(Program{
+	_, err := collectAll(Program{
 		Server: func(s *grpc.Server) {
 			s.RegisterService(echoDesc("g2g.gossip.v1.Gossip"), &echo{})
 			s.RegisterService(echoDesc("test.Echo"), &echo{})
@@ -88,7 +98,7 @@ func TestServiceWithoutHandlerType(t *testing.T) {
 		nw := newNetwork(t)
 		desc := echoDesc("test.Echo")
 		desc.HandlerType = nil
-		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(desc, &echo{}) }})
+		services, err := collectAll(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(desc, &echo{}) }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +110,7 @@ func TestServiceWithoutHandlerType(t *testing.T) {
 // Registering a service after CollectServices has returned panics, because the service would never be served.
 func TestLateServiceIsRefused(t *testing.T) {
 	var kept grpc.ServiceRegistrar
-	if _, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { kept = r }}); err != nil {
+	if _, err := collectAll(Program{Register: func(r grpc.ServiceRegistrar) { kept = r }}); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {

@@ -68,7 +68,7 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 }
 
 // collect returns the services that the program registers.
-func (o Options) collect(caught *panics.Recoverer) (s transport.Services, err error) {
+func (o Options) collect(caught *panics.Recoverer) (c *transport.Collector, err error) {
 	defer caught.Catch("Options.Services", &err)
 	return transport.CollectServices(transport.Program{
 		Register: o.Services, Server: o.GRPCServer, Unary: o.UnaryInterceptors, Streams: o.StreamInterceptors, Stats: o.StatsHandler,

@@ -112,10 +112,8 @@ func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
 
 	registered, err := opt.collect(caught)
 	if err == nil {
-		opt.Allow, err = services.ListsOf(registered.Names(), opt.Allow)
 		err = errors.Join(
-			err,
-			services.CheckRoutes(cfg.Routes, registered.Names()),
+			services.CheckLists(opt.Allow),
 			services.CheckMemberAddresses(cfg.Routes, opt.customDial),
 			sockfile.CheckBackends(dir, cfg.Routes...),
 		)

@@ -173,7 +173,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 	registerConfig := transport.ServerConfig{
 		Source: n.Self, Registry: m.Registry, Log: n.Log, MaxConnectionAge: cfg.Leaf.Life / 6,
 		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.Self.OldRelease,
-		Services: n.Services.Registered, Limits: n.Services.Limits, Calls: n.Services.Calls, Rules: n.Services.Rules,
+		Services: n.Services.Registered.Services, Limits: n.Services.Limits, Calls: n.Services.Calls, Rules: n.Services.Rules,
 		Probes: n.Services.Probes,
 	}
 

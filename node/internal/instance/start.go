@@ -50,7 +50,11 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 		n.opt.alerts.Warn("ignoring settings in g2g.toml; read the file with config.Load, or remove them", "settings", ignored)
 	}
 
-	if err := n.setUp(); err != nil {
+	err = n.setUp()
+	if err == nil {
+		err = n.Services.EndSetup()
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
 	}
 	n.Services.WatchReadiness(ctx)

@@ -30,7 +30,7 @@ import (
 // wire builds the subsystems and connects them to each other and to the event loop. A subsystem gets what it needs from
 // another as a function. A function of a subsystem that is built later is wrapped in a closure, because the field of that
 // subsystem is still nil.
-func (n *Instance) wire(identity *pki.Identity, registered transport.Services) (err error) {
+func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector) (err error) {
 	settings, opt := n.Settings, n.opt
 	n.Loop = n.newLoop(identity.ID())
 	n.Self = membership.New(membership.Config{

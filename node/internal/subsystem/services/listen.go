@@ -108,7 +108,7 @@ func (s *Services) setListenerAllow(service string, list config.AllowList) error
 	return s.change(func(time.Time, *gossip.Machine) error {
 		l := s.listeners[service]
 		if l == nil {
-			err := fmt.Errorf("allow list of %q: the service is not registered in Options.Services, and has no open listener", service)
+			err := fmt.Errorf("allow list of %q: the service is not registered, and has no open listener", service)
 			return nodeerr.Also(err, nodeerr.ErrInvalid)
 		}
 		s.Routes.Listen(l, list)

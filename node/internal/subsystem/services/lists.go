@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
@@ -17,28 +18,47 @@ import (
 // otherServices is the key of Options.Allow whose list covers the services without an entry.
 const otherServices = "*"
 
-// ListsOf returns the allow list of each registered service, given Options.Allow. It fails if a service has none.
-// It also rejects a list for an unknown service, because a typo would give the intended one the list of "*".
-func ListsOf(registered []string, given map[string]config.AllowList) (map[string]config.AllowList, error) {
+// CheckLists returns an error if a list in Options.Allow is invalid.
+func CheckLists(given map[string]config.AllowList) error {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if name != otherServices && !slices.Contains(registered, name) {
-			err := fmt.Errorf("allow list of %q: the service is not registered in Options.Services", name)
-			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
-		}
 		if err := membership.CheckList(given[name]); err != nil {
-			return nil, fmt.Errorf("allow list of %q: %w", name, err)
+			return fmt.Errorf("allow list of %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// addRule gives a registered service its rule, with the list from Options.Allow. Without a list, the rule allows no one.
+func (s *Services) addRule(service string) {
+	list := cmp.Or(s.Allow[service], s.Allow[otherServices])
+	rule := s.Calls.NewRule(inflight.Server, service, allow.Of(list))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Rules[service] = rule
+	if list.IsSet() {
+		s.lists[service] = list
+	}
+}
+
+// checkListed returns an error if a registered service has no allow list. It also rejects a list in Options.Allow
+// for an unknown service, because a typo would give the intended one the list of "*".
+func (s *Services) checkListed() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(s.Allow)) {
+		if name != otherServices && s.Rules[name] == nil {
+			return nodeerr.Also(fmt.Errorf("allow list of %q: the service is not registered", name), nodeerr.ErrInvalid)
 		}
 	}
 
-	lists := map[string]config.AllowList{}
-	for _, name := range registered {
-		lists[name] = cmp.Or(given[name], given[otherServices])
-		if !lists[name].IsSet() {
+	for _, name := range s.Registered.Names() {
+		if !s.lists[name].IsSet() {
 			err := fmt.Errorf(`service %q has no allow list; add one to Options.Allow, under that name or "*"`, name)
-			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
+			return nodeerr.Also(err, nodeerr.ErrInvalid)
 		}
 	}
-	return lists, nil
+	return nil
 }
 
 // SetAllow replaces the allow list of a registered service or a listener.
@@ -46,11 +66,15 @@ func (s *Services) SetAllow(service string, list config.AllowList) error {
 	if err := membership.CheckList(list); err != nil {
 		return fmt.Errorf("allow list of %q: %w", service, err)
 	}
-	if s.Rules[service] == nil {
+
+	s.mu.Lock() // Setup may be registering services in another goroutine
+	rule := s.Rules[service]
+	s.mu.Unlock()
+	if rule == nil {
 		return s.setListenerAllow(proxy.ServiceName(service), list)
 	}
 
-	s.Rules[service].SetAllow(allow.Of(list))
+	rule.SetAllow(allow.Of(list))
 	s.setList(service, list)
 	return nil
 }

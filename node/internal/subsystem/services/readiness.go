@@ -34,8 +34,8 @@ func probesOf(registered transport.Services, log *slog.Logger) map[string]*readi
 	return probes
 }
 
-// WatchReadiness starts polling the program's health server. It must be called before the node runs. It waits for
-// the first results, so that the first member record has them, until ctx ends or a poll should have timed out.
+// WatchReadiness starts polling the program's health server. It must follow EndSetup, before the node runs. It waits
+// for the first results, so that the first member record has them, until ctx ends or a poll should have timed out.
 func (s *Services) WatchReadiness(ctx context.Context) {
 	polled := make(chan struct{}, len(s.Probes))
 	for name, probe := range s.Probes {

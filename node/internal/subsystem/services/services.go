@@ -29,7 +29,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -48,8 +47,8 @@ type Config struct {
 	Handover *handover.Set
 
 	// These come from the node's Options.
-	Registered transport.Services
-	Allow      map[string]config.AllowList // from ListsOf
+	Registered *transport.Collector
+	Allow      map[string]config.AllowList // must have passed CheckLists
 	Standalone bool
 	Patient    bool
 	Listen     func(network, address string) (net.Listener, error)
@@ -91,8 +90,8 @@ type Services struct {
 	Config
 	Calls    *inflight.Tracker
 	Limits   transport.Limits
-	Rules    map[string]*inflight.Rule   // of the registered services; the keys never change
-	Probes   map[string]*readiness.Probe // of the registered services that a health server can withdraw; never changes
+	Rules    map[string]*inflight.Rule   // of the registered services; changes only during Setup, under mu
+	Probes   map[string]*readiness.Probe // of the registered services that a health server can withdraw; set by EndSetup
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
@@ -106,6 +105,10 @@ type Services struct {
 	watchMu sync.Mutex
 	watches map[watchKey]*watch
 
+	// Used only within Life.BeforeRun.
+	setupEnded bool
+	invalid    []error // of the services that Setup has registered
+
 	// Owned by the event loop.
 	listeners map[string]*proxy.Listener
 	withdrawn map[string]bool // routes and registered services that the member record lists as unhealthy
@@ -117,7 +120,7 @@ type Services struct {
 func New(cfg Config) *Services {
 	s := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}
 	limits := cfg.Settings().Proxy.WithDefaults()
-	s.lists = maps.Collect(maps.All(cfg.Allow)) // a copy that is never nil
+	s.lists = map[string]config.AllowList{}
 	s.listeners = map[string]*proxy.Listener{}
 	s.watches = map[watchKey]*watch{}
 	s.withdrawn = map[string]bool{}
@@ -137,9 +140,8 @@ func New(cfg Config) *Services {
 	s.SetMemory(limits)
 
 	for _, name := range s.Registered.Names() {
-		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
+		s.addRule(name)
 	}
-	s.Probes = probesOf(s.Registered, s.Log)
 
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
 		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
@@ -157,7 +159,7 @@ func CheckRoutes(routes []config.Passage, names []string) error {
 	var errs []error
 	for _, r := range routes {
 		if slices.Contains(names, r.Service) {
-			errs = append(errs, fmt.Errorf("route %q: the program already serves it through Options.Services or Node.Listen", r.Service))
+			errs = append(errs, fmt.Errorf("route %q: the program already serves it, as a gRPC service or through Node.Listen", r.Service))
 		}
 	}
 	if all := len(names) + len(routes); all > view.MaxServes {
