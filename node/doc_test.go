@@ -1,20 +1,11 @@
 package node
 
 import (
-	"bufio"
-	"context"
 	"go/doc"
 	"go/doc/comment"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // firstBlock returns the package comment's first block of type B.
@@ -51,37 +42,5 @@ func TestCoreNamesHaveExamples(t *testing.T) {
 				t.Errorf("%s has no example with output", link.Name)
 			}
 		}
-	}
-}
-
-// The program in the package comment works when it is run as the comment says.
-func TestPackageCommentProgram(t *testing.T) {
-	testenv.Long(t)
-	t.Parallel()
-	dir := t.TempDir()
-	source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "hello")
-	testutil.NoError(t, os.WriteFile(source, []byte(firstBlock[*comment.Code](t, packageDoc(t)).Text), 0o600))
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, source).CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	command := func(name string, environ ...string) *exec.Cmd {
-		c := exec.CommandContext(ctx, binary, name)
-		c.Dir, c.Env, c.Stderr = dir, environ, t.Output()
-		return c
-	}
-
-	// The first process founds a network and prints a token. The second joins with it and prints a greeting.
-	alder := command("alder", "FOUND=forest")
-	stdout, err := alder.StdoutPipe()
-	testutil.NoError(t, err)
-	testutil.NoError(t, alder.Start())
-	defer alder.Wait()
-	defer cancel() // runs first, and kills the process that Wait waits for
-	token, err := bufio.NewReader(stdout).ReadString('\n')
-	testutil.NoError(t, err)
-	if page, err := command("birch", "TOKEN="+token).Output(); err != nil || !strings.HasPrefix(string(page), "hello, g2gn1_") {
-		t.Errorf("birch printed %q: %v", page, err)
 	}
 }

@@ -6,6 +6,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
 	"github.com/g2g-net/g2g/node"
 )
 
@@ -21,6 +25,12 @@ func loopback(name string) node.Config {
 	cfg := node.DefaultConfig()
 	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
 	return cfg
+}
+
+// withHealth holds the options of a node that serves gRPC's health service to every member.
+var withHealth = node.Options{
+	Services: func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health.NewServer()) },
+	Allow:    map[string]node.AllowList{"*": node.Allow("*")},
 }
 
 // tempDir creates a directory for an example's data directories.

@@ -156,6 +156,45 @@ func ExampleNode_NewClientAllowing() {
 	// Output: SERVING
 }
 
+func ExampleNode_Providers() {
+	const service = "grpc.health.v1.Health"
+	alder, birch, stop := pair(withHealth)
+	defer stop()
+
+	list, err := alder.Providers(context.Background(), service, node.Allow("*"))
+	check(err)
+	fmt.Println("providers:", len(list.Peers))
+
+	check(birch.Close())
+	for len(list.Peers) == 2 {
+		<-list.Changed
+		list, err = alder.Providers(context.Background(), service, node.Allow("*"))
+		check(err)
+	}
+	fmt.Println("providers:", len(list.Peers))
+	// Output:
+	// providers: 2
+	// providers: 1
+}
+
+// A node calls itself as it calls any other member.
+func ExampleNode_Dial() {
+	ctx := context.Background()
+	alder, _, stop := pair(withHealth)
+	defer stop()
+
+	for _, name := range []string{"alder", "birch"} {
+		conn, err := alder.Dial(ctx, name)
+		check(err)
+		answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+		check(err)
+		fmt.Println(name, answer.GetStatus())
+	}
+	// Output:
+	// alder SERVING
+	// birch SERVING
+}
+
 func ExampleNode_Members() {
 	alder, _, stop := pair(node.Options{})
 	defer stop()

@@ -9,3 +9,5 @@ PATH=$bin:$PATH protoc -I proto \
 	--go_out=. --go_opt=module=github.com/g2g-net/g2g \
 	--go-grpc_out=. --go-grpc_opt=module=github.com/g2g-net/g2g \
 	proto/gossippb/gossip.proto proto/adminpb/admin.proto
+cd node/example/shards/shardpb
+PATH=$bin:$PATH protoc --go_out=paths=source_relative:. --go-grpc_out=paths=source_relative:. shard.proto

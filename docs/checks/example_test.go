@@ -17,7 +17,7 @@ func TestPagesShowTheExamples(t *testing.T) {
 	whole := map[string]bool{
 		"node/example/main.go":             true,
 		"node/example/items/main.go":       false,
-		"node/example/ring/main.go":        false,
+		"node/example/shards/store.go":     false,
 		"node/example/admin/main.go":       false,
 		"cmd/e2e/testdata/python/items.py": false,
 		"cmd/e2e/testdata/python/watch.py": true,

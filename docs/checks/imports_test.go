@@ -151,7 +151,7 @@ const (
 // stands for all packages below it.
 var importers = map[string][]string{
 	// Protobuf types stop at input validation and at the admin socket, whose clients are tui and cmd.
-	protobuf:         {"proto/", "node/wire", "node/transport", "node/internal/conn/codec", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
+	protobuf:         {"proto/", "node/wire", "node/transport", "node/internal/conn/codec", "node/admin", "node/example/admin", "node/example/hello", "node/example/shards/shardpb", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// Only tests set the switches, and only these packages read them.

@@ -8,7 +8,7 @@ import (
 
 // publicPackages lists the packages that are meant for programs. See reference/compatibility.md.
 var publicPackages = []string{
-	"node", "node/client", "node/config", "node/fanout", "node/monitor", "node/nodetest", "pki", "proto/adminpb", "proto/gossippb",
+	"node", "node/config", "node/fanout", "node/monitor", "node/nodetest", "pki", "proto/adminpb", "proto/gossippb",
 }
 
 const notForPrograms = "This package is not meant for programs to import."

@@ -2,12 +2,14 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
-	"maps"
+	"errors"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,88 +49,66 @@ func TestProgramJoinsCallsAndRestarts(t *testing.T) {
 	first.stop(t)
 }
 
-// Four caches agree on the owners of each key. When one dies, the keys that it did not own stay where they are.
-func TestRing(t *testing.T) {
+// The sharded store works when it is run as docs/programs.md says.
+func TestShardedStore(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	keys := strings.Fields("a b c d e f g h i j k l m n o p q r s t")
-	program, g2g := filepath.Join(dir, "ring"), filepath.Join(dir, "g2g")
-	output(ctx, t, "go", "build", noDebugInfo, "-o", program, "./ring")
+	program, g2g := filepath.Join(dir, "shards"), filepath.Join(dir, "g2g")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", program, "./shards")
 	buildG2G(ctx, t, g2g)
-	names := []string{"ash", "birch", "cedar", "elm"}
-	// The first cache creates the network, and each later one joins with a token from the one before.
-	variable := "FOUND=forest"
-	var caches []process
-	for _, name := range names {
-		caches = append(caches, startProgram(ctx, t, program, filepath.Join(dir, name), variable, keys...))
-		output(ctx, t, g2g, "wait", "--dir", filepath.Join(dir, name), "--for", "joined")
-		variable = "TOKEN=" + strings.TrimSpace(output(ctx, t, g2g, "nominate", "--dir", filepath.Join(dir, name)))
-	}
-	before := caches[0].owners(t, len(keys), names)
-	for _, c := range caches[1:] {
-		if got := c.owners(t, len(keys), names); !maps.Equal(got, before) {
-			t.Errorf("%s has the owners %v, but %s has %v", c.Args[1], got, caches[0].Args[1], before)
+
+	ash, cedar := filepath.Join(dir, "ash"), filepath.Join(dir, "cedar")
+	first := startProgram(ctx, t, program, ash, "FOUND=forest")
+	output(ctx, t, g2g, "wait", "--dir", ash, "--for", "joined")
+	output(ctx, t, g2g, "roles", "set", "ash", "store", "--dir", ash)
+	token := strings.TrimSpace(output(ctx, t, g2g, "nominate", "--dir", ash, "--role", "store"))
+	second := startProgram(ctx, t, program, cedar, "TOKEN="+token)
+	first.askUntil(t, "put apple red", "ok")
+	second.askUntil(t, "get apple", "red")
+
+	for _, p := range []process{second, first} {
+		if err := errors.Join(p.input.Close(), p.Wait()); err != nil {
+			t.Errorf("%s: %v", p.Args[1], err)
 		}
-	}
-	if err := caches[3].Process.Kill(); err != nil { // elm
-		t.Fatal(err)
-	}
-	_ = caches[3].Wait()
-	for key, now := range caches[0].owners(t, len(keys), names[:3]) {
-		if was := before[key]; now != was && !strings.Contains(was, "elm") {
-			t.Errorf("key %s moved from %s to %s, although the dead cache did not own it", key, was, now)
-		}
-	}
-	for _, c := range caches[:3] {
-		c.stop(t)
 	}
 }
 
-// owners reads a cache's output until it lists every key and names exactly the given members. It returns the owners by
-// key.
-func (p process) owners(t *testing.T, keyCount int, members []string) map[string]string {
+// askUntil repeats a command until it gets the wanted reply, or the process is killed at its deadline.
+func (p process) askUntil(t *testing.T, command, want string) {
 	t.Helper()
-	for ownersByKey := map[string]string{}; p.lines.Scan(); {
-		// A line has the form "EVENT NAME: KEY is at [OWNER OWNER]".
-		_, line, _ := strings.Cut(p.lines.Text(), ": ")
-		key, names, _ := strings.Cut(line, " is at ")
-		ownersByKey[key] = names
-		if len(ownersByKey) < keyCount {
-			continue
+	for reply, ticks := "", time.Tick(20*time.Millisecond); reply != want; <-ticks {
+		if _, err := fmt.Fprintln(p.input, command); err != nil || !p.lines.Scan() {
+			t.Fatalf("%s: the last reply to %q was %q, want %q", p.Args[1], command, reply, want)
 		}
-		named := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(slices.Collect(maps.Values(ownersByKey)), " ")))
-		slices.Sort(named)
-		if slices.Equal(slices.Compact(named), members) {
-			return ownersByKey
-		}
-		clear(ownersByKey) // this listing has other members, so wait for the one after the next event
+		reply = p.lines.Text()
 	}
-	t.Fatalf("%s exited before it listed the expected owners", p.Args[1])
-	return nil
 }
 
 // process is one run of the program.
 type process struct {
 	*exec.Cmd
+	input io.WriteCloser
 	lines *bufio.Scanner
 }
 
 // startProgram starts a program with its data directory and one more environment variable.
-func startProgram(ctx context.Context, t *testing.T, program, dir, variable string, more ...string) process {
+func startProgram(ctx context.Context, t *testing.T, program, dir, variable string) process {
 	t.Helper()
-	c := exec.CommandContext(ctx, program, append([]string{dir}, more...)...)
+	c := exec.CommandContext(ctx, program, dir)
 	c.Env, c.Stderr = append(os.Environ(), variable), os.Stderr
+	in, inErr := c.StdinPipe()
 	out, err := c.StdoutPipe()
+	err = cmp.Or(inErr, err)
 	if err == nil {
 		err = c.Start()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return process{c, bufio.NewScanner(out)}
+	return process{c, in, bufio.NewScanner(out)}
 }
 
 // expectAnswer checks that the next lines of output report a successful call, and the peer in the query order.

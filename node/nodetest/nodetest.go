@@ -77,6 +77,7 @@ func (nodes Network) Crash(i int) {
 // that were passed to [Start] again, so that they build fresh state, and replaces nodes[i].
 //
 // It waits until the running nodes see each other as alive with their present Run, and the new one has caught up on roles.
+// That takes about 20 seconds if the node has been declared dead three times within a minute.
 func (nodes Network) Restart(i int) {
 	m := memberOf(nodes[i])
 	m.cluster.t.Helper()

@@ -1,5 +1,5 @@
 // Package lifecycle tracks how far a node has come, from its opening to its end, so that subsystems can
-// wait for a stage or stop with the node. It must not start or stop anything itself: package node
+// wait for a stage or stop with the node. It must not start or stop anything itself: package instance
 // does that, and marks each stage.
 package lifecycle
 

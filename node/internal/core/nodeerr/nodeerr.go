@@ -43,7 +43,7 @@ var ErrFull = Also(transport.ErrBusy, ErrBusy)
 
 // ErrNotRunning is the [ErrNoNetwork] of a node that has not loaded its membership yet.
 var ErrNotRunning = Also(
-	errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), ErrNoNetwork)
+	errors.New("the node is not running yet; wait until Start returns"), ErrNoNetwork)
 
 // Also returns an error that has the text of err, and that matches both err and kind.
 func Also(err, kind error) error { return also{err, kind} }
