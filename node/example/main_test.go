@@ -69,6 +69,11 @@ func TestShardedStore(t *testing.T) {
 	first.askUntil(t, "put apple red", "ok")
 	second.askUntil(t, "get apple", "red")
 
+	_ = second.Process.Kill()
+	_ = second.Wait()
+	second = startProgram(ctx, t, program, cedar, "")
+	second.askUntil(t, "get apple", "red")
+
 	for _, p := range []process{second, first} {
 		if err := errors.Join(p.input.Close(), p.Wait()); err != nil {
 			t.Errorf("%s: %v", p.Args[1], err)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -88,26 +87,36 @@ func (s *store) write(ctx context.Context, e *shardpb.Entry) ([]node.Peer, error
 	})
 }
 
-// Put sets the value of a key.
-func (s *store) Put(ctx context.Context, key, value string) error {
-	_, err := s.write(ctx, &shardpb.Entry{Key: key, Value: value, Version: time.Now().UnixNano()})
-	return err
-}
-
-// Get returns the newest value that an owner has. It asks all of them, because one may have just restarted.
-func (s *store) Get(ctx context.Context, key string) (string, error) {
-	var newest *shardpb.Entry
-	_, err := s.each(ctx, key, func(ctx context.Context, shard shardpb.ShardClient) error {
+// read returns the newest entry of a key. It asks every owner, because one may have just restarted.
+func (s *store) read(ctx context.Context, key string) (newest *shardpb.Entry, err error) {
+	_, err = s.each(ctx, key, func(ctx context.Context, shard shardpb.ShardClient) error {
 		e, err := shard.Read(ctx, &shardpb.ReadRequest{Key: key})
 		if e.GetVersion() > newest.GetVersion() {
 			newest = e
 		}
 		return err
 	})
-	if newest == nil {
-		return "", cmp.Or(err, errNotFound)
+	return newest, err
+}
+
+// Put sets the value of a key.
+func (s *store) Put(ctx context.Context, key, value string) error {
+	previous, err := s.read(ctx, key)
+	if err != nil {
+		return err
 	}
-	return newest.GetValue(), nil
+	version := max(time.Now().UnixNano(), previous.GetVersion()+1) // the previous writer's clock may be ahead
+	_, err = s.write(ctx, &shardpb.Entry{Key: key, Value: value, Version: version})
+	return err
+}
+
+// Get returns the value of a key.
+func (s *store) Get(ctx context.Context, key string) (string, error) {
+	e, err := s.read(ctx, key)
+	if err == nil && e == nil {
+		err = errNotFound
+	}
+	return e.GetValue(), err
 }
 
 // Run repairs the store after each change of its members, until ctx ends or the node stops or is evicted.

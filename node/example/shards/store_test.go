@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/example/shards/shardpb"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -51,12 +52,27 @@ func TestKeysFollowTheRole(t *testing.T) {
 	await(t, func() error { return checkPlacement(t, stores) })
 	await(t, func() error { return checkSurplus(t, stores) })
 
-	nodes.Crash(1)
-	survivors := slices.Delete(slices.Clone(stores), 1, 2)
-	if value, err := stores[0].Get(t.Context(), "7"); value != "value" {
-		t.Errorf("Get with a crashed member: got %q, %v; want the value", value, err)
+	nodes[1:2].SetRoles()
+	remaining := slices.Delete(slices.Clone(stores), 1, 2)
+	await(t, func() error { return checkPlacement(t, remaining) })
+
+	nodes.Crash(2)
+	remaining = slices.Delete(remaining, 1, 2)
+	await(t, func() error { return checkPlacement(t, remaining) })
+	if value, err := stores[3].Get(t.Context(), "7"); value != "value" || err != nil {
+		t.Errorf("Get: got %q, %v; want the value", value, err)
 	}
-	await(t, func() error { return checkPlacement(t, survivors) })
+}
+
+func TestLaterPutWinsOverAClockThatIsAhead(t *testing.T) {
+	t.Parallel()
+	_, stores := startStores(t, 2)
+	ahead := &shardpb.Entry{Key: "7", Value: "earlier", Version: time.Now().Add(time.Hour).UnixNano()}
+	await(t, func() error { _, err := stores[1].write(t.Context(), ahead); return err })
+	await(t, func() error { return stores[0].Put(t.Context(), "7", "later") })
+	if value, err := stores[0].Get(t.Context(), "7"); value != "later" {
+		t.Errorf("got %q, %v; want the later value", value, err)
+	}
 }
 
 // checkPlacement returns an error unless each key is on both of its owners.
