@@ -2,11 +2,15 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/order"
 )
+
+// orderPatience limits the wait for a pending order, because the methods that return one take no context.
+const orderPatience = 5 * time.Second
 
 // Order returns the current virtual query order, which is the order in which this node queries its
 // peers. Each peer that is alive and reachable appears once. The order alternates between distant
@@ -14,6 +18,7 @@ import (
 //
 // The order is rebuilt at the interval set by order.rebuild, and when a peer is added or removed. The entries
 // have no Age, and no fields about data. The result is cached until the order changes, so callers must not modify it.
+// Just after a change, Order waits for the node to rebuild it, so do not call it from the handler of Options.Log.
 func (n *Node) Order() []Peer {
 	return n.ordered(orderKey{}, (*membership.QueryOrder).Order)
 }
@@ -44,7 +49,9 @@ type (
 
 // ordered returns the peers that pick selects from the current order.
 func (n *Node) ordered(key any, pick func(*membership.QueryOrder) []gossip.Place) []Peer {
-	current, _ := n.instance().Self.Current(context.Background()) // a node that has stopped keeps its last order
+	ctx, cancel := context.WithTimeout(context.Background(), orderPatience)
+	defer cancel()
+	current, _ := n.instance().Self.Current(ctx) // a node that has stopped or is stuck keeps its last order
 	return membership.Derive(current, key, func() (peers []Peer) {
 		for _, place := range pick(current) {
 			if server, ok := current.Server(place.ID); ok {

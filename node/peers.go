@@ -70,7 +70,8 @@ type Peer struct {
 	Age       time.Duration // age of the latest heartbeat received from the peer
 
 	// Run differs after each start of the member, even if nobody saw it stop. A member with a new Run has lost whatever
-	// it held in memory. Compare it only for equality. That of a client-mode member can also change while it runs.
+	// it held in memory. Compare it only for equality. It can also change without a restart, about once an hour, for a
+	// client-mode member, or for a server whose tags and services leave no space in its member record.
 	Run uint64
 
 	// Distance is the divergence between the peer's data signature and this node's, from 0 to 1. It

@@ -21,7 +21,8 @@ type ProviderList struct {
 // the full name of a gRPC service, or that of a listener or route. It can be followed by tags that the providers must
 // have, as in "pkg.Store?zone=eu". Any member can set any tag, so only the allow list says whom to trust.
 //
-// A provider is listed while it is alive or late, and its service is healthy. A brief pause therefore does not remove it.
+// A provider is listed while it is alive or late, so a brief pause does not remove it. One whose service becomes
+// unhealthy is removed within about ten seconds.
 // The entries have no measurements: Age, Latency, Group and the fields about data are zero. Call one with [Node.Dial].
 //
 // To watch the providers, call Providers in a loop. No change can be missed, and a slow reader gets only the latest list:
@@ -41,7 +42,8 @@ type ProviderList struct {
 //
 // A change is any difference in Complete or in an entry, such as a new Run after a restart. Changed is also closed when
 // the node has stopped or lost its membership. Until then, calls return the same cached list, so they are cheap. The node
-// keeps each list until a minute after it has changed, so do not ask for an unlimited number of different ones.
+// keeps each list up to date until it has changed and has not been asked for in a minute, so
+// do not ask for an unlimited number of different ones.
 //
 // In a network larger than the view, the node searches for up to 64 more providers, and Complete stays false. To shard
 // data, raise view.size until it holds every server.

@@ -22,10 +22,8 @@ type Place struct {
 	Rank             int     // the group's index, with the farthest at 0, or order.Unmeasured
 	latency.Estimate         // the current estimate
 	Addresses        []string
-	Services         []string
 	Serves           []string     // full names of the gRPC services on its gossip port, sorted
 	Offers           []view.Offer // Serves and the unhealthy routes, with their properties
-	Features         uint32       // its feature flags
 	Tags             map[string]string
 	Relays           []view.Relay // where to connect if Addresses cannot be reached
 }
@@ -49,9 +47,7 @@ func (t *Tracker) Order(now time.Time) []Place {
 			Name:      e.Name,
 			Estimate:  t.Estimate(now, e),
 			Addresses: e.Addresses,
-			Services:  e.Services,
 			Serves:    e.Serves,
-			Features:  e.Features,
 			Offers:    e.AllOffers(),
 			Relays:    e.Relays,
 			Tags:      pki.TagMap(e.Tags),

@@ -112,7 +112,7 @@ func TestIgnoredSettingsAreLogged(t *testing.T) {
 			nw.advance(time.Minute)
 			tn.stop()
 
-			if got := log.String(); strings.Contains(got, "ignoring Config.Monitor.Listen") != c.wantWarning {
+			if got := log.String(); strings.Contains(got, "ignoring") != c.wantWarning {
 				t.Errorf("%s: logged %q, want a warning: %t", c.name, got, c.wantWarning)
 			}
 		}

@@ -90,7 +90,7 @@ func (nodes Network) Restart(i int) {
 	m.start(op, "")
 	nodes[i] = m.node
 	m.cluster.awaitAlive(op.ctx)
-	if err := m.node.AwaitRoles(op.ctx); err != nil {
+	if err := m.instance().Self.AwaitRoles(op.ctx); err != nil {
 		m.cluster.t.Fatalf("restart %s: %v", m.name(), err)
 	}
 }

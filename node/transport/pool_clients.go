@@ -20,7 +20,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Client describes one peer in a pool for operators: its connections, and the calls on them since
+// A Client describes one peer in a pool: its connections, and the calls on them since
 // it was added. The counts include both g2g's own calls and those of applications.
 type Client struct {
 	ID        pki.ID

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 )
 
@@ -106,7 +107,7 @@ func (n *Instance) Close() error {
 }
 
 // errCrashed is the error of a node that a test has crashed.
-var errCrashed = errors.New("the test has crashed the node")
+var errCrashed = fmt.Errorf("the test has crashed the node: %w", nodeerr.ErrStopped)
 
 // Crash stops a member as if its process had been killed: its connections break, and no peer is told. It returns once the
 // data directory is closed.

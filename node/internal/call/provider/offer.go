@@ -42,7 +42,7 @@ func OfferOf(p gossip.Place, service string) view.Offer {
 func PlaceOf(c *view.Contact) gossip.Place {
 	return gossip.Place{
 		ID: c.ID, Name: c.Name, Rank: order.Unmeasured, Addresses: c.Addresses, Relays: c.Relays,
-		Serves: c.Serves, Offers: c.AllOffers(), Features: c.Features, Tags: pki.TagMap(c.Tags),
+		Serves: c.Serves, Offers: c.AllOffers(), Tags: pki.TagMap(c.Tags),
 	}
 }
 

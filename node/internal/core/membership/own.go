@@ -40,7 +40,8 @@ func (o ownState) describes(c *view.Contact) bool {
 	if o.record == nil || o.record == c {
 		return o.record == c
 	}
-	return o.record.Name == c.Name && o.record.Chain.Hash() == c.Chain.Hash() && slices.Equal(o.record.Addresses, c.Addresses) &&
+	sameRun := o.record.Run() == c.Run() && o.record.Chain.Hash() == c.Chain.Hash()
+	return sameRun && o.record.Name == c.Name && slices.Equal(o.record.Addresses, c.Addresses) &&
 		slices.Equal(o.record.Tags, c.Tags) && slices.Equal(o.record.AllOffers(), c.AllOffers())
 }
 
