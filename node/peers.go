@@ -98,19 +98,21 @@ type Peer struct {
 // listed only by the nodes that it is connected to. To list a whole network that is larger than the
 // view, use [Node.AllPeers].
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
-	s, err := n.snapshot(ctx)
+	s, _, err := n.snapshot(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
 	}
 	return lists.Map(s.Peers, peerOf), nil
 }
 
-// snapshot returns the gossip state. It fails if the node has not joined a network or has stopped.
-func (n *Node) snapshot(ctx context.Context) (gossip.Snapshot, error) {
-	if _, err := n.instance().Self.Require(); err != nil {
-		return gossip.Snapshot{}, err
+// snapshot returns the gossip state, and whether it holds every running server. It fails if the node has not joined a network
+// or has stopped.
+func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, complete bool, err error) {
+	self := n.instance().Self
+	if _, err := self.Require(); err != nil {
+		return gossip.Snapshot{}, false, err
 	}
-	return n.instance().Self.Snapshot(ctx)
+	return self.CompleteSnapshot(ctx)
 }
 
 func peerOf(p gossip.Peer) Peer {
@@ -127,10 +129,10 @@ func peerOf(p gossip.Peer) Peer {
 // To call every member, pass each ID to [Node.Dial], which also accepts that of this node.
 //
 // Complete is false if the list may lack members: the network is larger than the view (see
-// [Node.AllPeers]), the node cannot reach any of its peers, or it has just started and has not yet compared
-// its list with theirs.
+// [Node.AllPeers]), the node has just started and has not yet compared its list with those of its peers, or it is
+// stopping. It is also false while the node has known peers but reaches none, even if they have stopped.
 func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err error) {
-	s, err := n.snapshot(ctx)
+	s, complete, err := n.snapshot(ctx)
 	if err == nil && s.Evicted != "" {
 		err = nodeerr.NotMember(s.Evicted)
 	}
@@ -145,7 +147,6 @@ func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err 
 	}
 	members = append(members, peerOf(self))
 	slices.SortFunc(members, func(a, b Peer) int { return a.ID.Compare(b.ID) })
-	complete = !s.PartialView && !s.Isolated && (s.Converged || n.instance().Life.Settled.Reached())
 	return members, complete, nil
 }
 
@@ -193,7 +194,7 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 // The member can be this node, unless it is in client mode. Calls then go to the node's own gossip port, without
 // a proxy or relay. Allow lists, interceptors, limits and [CallerFrom] treat the node like any other caller, so a
 // service's list must allow it. A call that needs a role waits while the node catches up on grants. Once the node has
-// lost its membership, the calls fail and Dial returns [ErrRefused]. New calls also fail once it has begun to stop.
+// lost its membership, the calls fail and Dial returns [ErrRefused]. New calls also fail once a stopping node has closed its port.
 //
 // In a network larger than the view, Dial searches for a peer that this node does not list. The
 // search stops at the first match, so use an ID if names are not unique. It can take a few seconds,

@@ -12,9 +12,12 @@ import (
 
 // A ProviderList is the result of [Node.Providers].
 type ProviderList struct {
-	Peers    []Peer          // sorted by ID; must not be modified
-	Complete bool            // false if the list may lack providers, as for Node.Members
-	Changed  <-chan struct{} // closed when this list is out of date
+	Peers   []Peer          // sorted by ID; must not be modified
+	Changed <-chan struct{} // closed when this list is out of date
+
+	// Complete is false if the list may lack providers: the node has just started or is stopping, it reaches none of its
+	// peers, or the network is larger than the view.
+	Complete bool
 }
 
 // Providers lists the members that provide a service and that the list allows, including this node. The service is

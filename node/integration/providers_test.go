@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,31 @@ func TestProvidersEndWithTheMembership(t *testing.T) {
 		if !chans.Closed(last.Changed) {
 			t.Error("the list of a stopped node has not ended")
 		}
+	})
+}
+
+// A node that waits for its last calls hears of no more changes, so it must not claim to know every provider.
+func TestListsOfAStoppingNodeAreNotComplete(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		stopping := nw.joinServer(1, root, withEcho)
+		nw.advance(10 * time.Second)
+		var call sync.WaitGroup
+		call.Go(func() { _ = callEcho(root.dialPeer("n1"), 5*time.Second) })
+		nw.advance(time.Second)
+
+		before := stopping.providers("test.Echo", "*")
+		stopping.cancel()
+		nw.advance(time.Second)
+		if !before.Complete || !chans.Closed(before.Changed) {
+			nw.t.Errorf("the earlier list: Complete is %t, and Changed is closed: %t; want both", before.Complete, chans.Closed(before.Changed))
+		}
+		_, membersComplete, err := stopping.Members(nw.t.Context())
+		if err != nil || membersComplete || stopping.providers("test.Echo", "*").Complete {
+			nw.t.Errorf("a list is complete during the stop, or Members failed: %v", err)
+		}
+		call.Wait()
+		stopAll([]*testNode{stopping, root})
 	})
 }
 

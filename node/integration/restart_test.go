@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/instance"
@@ -18,7 +17,6 @@ import (
 
 // A readyProgram stands for g2g serve with a binary that passes every check.
 type readyProgram struct {
-	admin.Reloader
 	restart.Program
 }
 
@@ -41,7 +39,7 @@ func TestRestartRefusesToLoseUnsavedState(t *testing.T) {
 		founder := nw.startFounder()
 		removed := nw.joinServer(1, founder)
 		n := nw.joinServer(2, founder, func(tn *testNode) {
-			tn.editOptions = func(o *instance.Options) { o.Reloader = readyProgram{} }
+			tn.editOptions = func(o *instance.Options) { o.Program = readyProgram{} }
 		})
 		nw.settle()
 

@@ -479,8 +479,9 @@ func TestRolesThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		root, caller, provider := n.public[0], n.edges[0], n.edges[1]
 		testutil.NoError(t, provider.SetAllow("test.Echo", node.Allow("role:web")))
-		root.assignRoles(root.ID(), "db", "web") // the roles of the relay do not count
-		conn := testutil.Must(caller.NewClientAllowing("g2g:///test.Echo", node.Allow("role:db")))
+		testutil.NoError(t, provider.SetTags(n.t.Context(), map[string]string{"edge": "yes"})) // the relay serves it too
+		root.assignRoles(root.ID(), "db", "web")                                               // the roles of the relay do not count
+		conn := testutil.Must(caller.NewClientAllowing("g2g:///test.Echo?edge=yes", node.Allow("role:db")))
 		defer conn.Close()
 		n.expectCode("to a provider without its role", callEcho(conn, 0), codes.Unavailable)
 		root.assignRoles(provider.ID(), "db")

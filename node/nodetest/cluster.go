@@ -38,6 +38,8 @@ type member struct {
 	dir     string
 	node    *node.Node // the latest; nil before the first start
 	crashed bool       // whether node has crashed
+
+	placeholder uint64 // the sequence of the latest heartbeat from publishPlaceholder
 }
 
 func memberOf(n *node.Node) *member {
@@ -72,6 +74,11 @@ func (m *member) instance() *instance.Instance { return (*instance.Handle)(m.nod
 
 func (m *member) running() bool { return m.node != nil && !chans.Closed(m.node.Stopping()) }
 
+// participates reports whether the node is running, and does not know of an eviction of its own.
+func (m *member) participates() bool {
+	return m.running() && m.instance().Self.Published().Membership() == nil
+}
+
 // start starts the member's node. Only its first start needs a token.
 func (m *member) start(op *operation, token string) {
 	t := m.cluster.t
@@ -94,26 +101,31 @@ func (m *member) start(op *operation, token string) {
 	}
 	m.node = n
 	m.crashed = false
+	m.placeholder = 0
 	members.Store(n, m)
+	m.keepAlive(op)
+}
 
-	if cfg.Signature.Source == config.SourceApplication {
-		in := m.instance()
-		op.publishers.Go(func() { publishPlaceholder(op.ctx, in, cfg.Signature.Period) })
+// keepAlive publishes placeholders until the end of op, if the node's heartbeats depend on the test.
+func (m *member) keepAlive(op *operation) {
+	in := m.instance()
+	if settings := in.Settings().Signature; settings.Source == config.SourceApplication {
+		op.publishers.Go(func() { publishPlaceholder(op.ctx, in, settings.Period, &m.placeholder) })
 	}
 }
 
 // publishPlaceholder publishes an empty data signature every period, until ctx is done or the test
-// publishes one itself. It starts late to give a test that has its own publisher the first turn.
-func publishPlaceholder(ctx context.Context, in *instance.Instance, period time.Duration) {
-	var last uint64 // the sequence of the latest placeholder
+// publishes one itself. It starts late to give a test that has its own publisher the first turn. It keeps the sequence
+// of its latest heartbeat in last.
+func publishPlaceholder(ctx context.Context, in *instance.Instance, period time.Duration, last *uint64) {
 	testPublishes := false
 	for wait := period * 3 / 2; !testPublishes && chans.Sleep(ctx, wait); wait = period {
 		// One job both checks and publishes, so that a placeholder never replaces the test's own data signature.
 		_ = in.Loop.DoWhenFree(context.Background(), func(now time.Time, m *gossip.Machine) { // fails once the node has stopped
 			s := m.Snapshot(now)
-			testPublishes = s.Published && s.Sequence != last
+			testPublishes = s.Published && s.Sequence != *last
 			if !testPublishes {
-				last, _ = m.Publish(now, signature.Signature{}) // likewise
+				*last, _ = m.Publish(now, signature.Signature{}) // likewise
 			}
 		})
 	}
@@ -154,7 +166,8 @@ func (m *member) setRoles(names []string) {
 	})
 }
 
-// awaitAlive waits until every running node lists all the others as alive, with their present Run.
+// awaitAlive waits until every running node lists all the others as alive, with their present Run, and knows that
+// its list is complete.
 func (c *cluster) awaitAlive(ctx context.Context) {
 	c.t.Helper()
 	c.await(ctx, "see all running nodes as alive", func(observer *member) bool {
@@ -162,9 +175,15 @@ func (c *cluster) awaitAlive(ctx context.Context) {
 		isMissing := func(m *member) bool {
 			p := lists.Find(peers, func(p node.Peer) bool { return p.ID == m.node.ID() })
 			listed := p.State == node.StateAlive && p.Run == m.instance().Self.Contact().Run()
-			return m != observer && m.running() && !listed
+			return m != observer && m.participates() && !listed
 		}
 		return !slices.ContainsFunc(c.members, isMissing)
+	})
+
+	// A list that is still not complete when the node has settled will not become so, for example because the node is alone.
+	c.await(ctx, "compare its list with those of its peers", func(observer *member) bool {
+		_, complete, _ := observer.node.Members(ctx)
+		return complete || observer.instance().Life.Settled.Reached()
 	})
 }
 
@@ -172,7 +191,7 @@ func (c *cluster) awaitAlive(ctx context.Context) {
 func (c *cluster) await(ctx context.Context, what string, done func(observer *member) bool) {
 	c.t.Helper()
 	for _, m := range c.members {
-		for m.running() && !done(m) {
+		for m.participates() && !done(m) {
 			if !chans.Sleep(ctx, pollEvery) {
 				c.t.Fatalf("%s did not %s within %s", m.name(), what, timeout)
 			}

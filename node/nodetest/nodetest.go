@@ -17,7 +17,7 @@ const timeout = time.Minute
 type Network []*node.Node
 
 // Start creates a network of count nodes, named node-0, node-1 and so on, and blocks until every
-// node sees all the others as alive. It fails the test if that takes more than a minute.
+// node sees all the others as alive, and its lists are complete. It fails the test if that takes more than a minute.
 //
 // Before each node starts, every function in changes is called with the node's index i, and may
 // modify the node's configuration and options.
@@ -74,9 +74,10 @@ func (nodes Network) Crash(i int) {
 }
 
 // Restart closes nodes[i] if it is running, and starts it again with the same data directory and ports. It calls the functions
-// that were passed to [Start] again, so that they build fresh state, and replaces nodes[i].
+// that were passed to [Start] again, so that they build fresh state, and replaces nodes[i]. A copy of the slice keeps
+// the stopped node.
 //
-// It waits until the running nodes see each other as alive with their present Run, and the new one has caught up on roles.
+// It waits as Start does, and also until the others list the node's new Run and it has caught up on roles.
 // That takes about 20 seconds if the node has been declared dead three times within a minute.
 func (nodes Network) Restart(i int) {
 	m := memberOf(nodes[i])
@@ -87,6 +88,11 @@ func (nodes Network) Restart(i int) {
 
 	op := begin()
 	defer op.end()
+	for _, other := range m.cluster.members {
+		if other.running() {
+			other.keepAlive(op)
+		}
+	}
 	m.start(op, "")
 	nodes[i] = m.node
 	m.cluster.awaitAlive(op.ctx)

@@ -46,6 +46,7 @@ func TestFiveNodes(t *testing.T) {
 func TestApplicationNodes(t *testing.T) {
 	testenv.Medium(t)
 	nodes := nodetest.Start(t, 3, func(_ int, cfg *node.Config, _ *node.Options) { cfg.Signature.Source = "application" })
+	nodes.Restart(2)
 	for _, n := range nodes {
 		if _, err := n.PublishSummary(t.Context(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1}); err != nil {
 			t.Error(err)
@@ -110,7 +111,16 @@ func TestCrashAndRestart(t *testing.T) {
 	if after.State != node.StateAlive || after.Run == firstRun || !after.Roles.Has("db") || nodes[2].Info().ID != before.ID {
 		t.Errorf("after the restart: got %+v, want the same member alive, with its role and another Run than %d", after, firstRun)
 	}
+	for _, n := range nodes {
+		if list := testutil.Must(n.Providers(ctx, "any.Service", node.Allow("*"))); !list.Complete {
+			t.Errorf("the list of %s is not complete after Restart", n.Info().Name)
+		}
+	}
 	if want := []int{1, 2, 2}; !slices.Equal(starts, want) {
 		t.Errorf("the function was called %v times, want %v", starts, want)
 	}
+
+	// An evicted node keeps running, but learns no more roles.
+	testutil.NoError(t, nodes[0].Evict(ctx, nodes[2].ID(), ""))
+	nodes[:2].SetRoles("web")
 }

@@ -24,7 +24,7 @@ const (
 var shardHolders = node.Allow("role:store")
 
 var (
-	errNotReady = errors.New("the members that hold the shards are not known yet")
+	errNotReady = errors.New("no member holds the role store, or this one cannot tell which do")
 	errNotFound = errors.New("no such key")
 )
 

@@ -199,13 +199,20 @@ func absentServers(machine *gossip.Machine) (records []*view.Contact) {
 
 // Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the
 // snapshot is in the order too, and gives the removals in it a moment to reach the disk.
-func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
+func (s *Self) Snapshot(ctx context.Context) (gossip.Snapshot, error) {
+	snapshot, _, err := s.CompleteSnapshot(ctx)
+	return snapshot, err
+}
+
+// CompleteSnapshot is like Snapshot, and also reports whether the snapshot holds every running server.
+func (s *Self) CompleteSnapshot(ctx context.Context) (snapshot gossip.Snapshot, complete bool, err error) {
 	do := s.Loop.Saved(s.Loop.Do, snapshotPatience, new(error)) // the status has its own findings for a slow or full disk
 	err = do(ctx, func(now time.Time, m *gossip.Machine) {
 		snapshot = m.Snapshot(now)
+		complete = s.isComplete(now, m)
 		s.order.at = time.Time{} // lifts OrderSpacing, so that this turn publishes a pending order
 	})
-	return snapshot, err
+	return snapshot, complete, err
 }
 
 // Current returns the order after it has published a pending one, so that the order is at least as new as every event

@@ -58,6 +58,7 @@ type Self struct {
 	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
 	order   publishedOrder
 	silence silence
+	agreed  bool // see isComplete; owned by the event loop
 
 	oldEpochs atomic.Pointer[map[pki.ID]uint64] // see gossip.Machine.OldEpochs
 
@@ -165,8 +166,10 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 	if effects.Order || effects.Trust || serversChanged {
 		s.order.changed.Store(true)
 	}
-	if !published.own.describes(machine.Contact()) {
-		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing.
+	isLastTurn := published.complete && s.Life.StopRequested.Reached()
+	if isLastTurn || !published.own.describes(machine.Contact()) {
+		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing. After the last turn,
+		// no timer would publish the order.
 		s.order.changed.Store(true)
 		s.order.at = time.Time{}
 	}

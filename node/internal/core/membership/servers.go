@@ -63,12 +63,13 @@ func (s *Self) runningServers(machine *gossip.Machine) []Server {
 }
 
 // isComplete reports whether the node lists every running server, as far as it can tell. A node that has just started must
-// first compare its list with those of its peers.
+// first agree with its peers once, and one that is stopping no longer hears of changes. It runs in the event loop.
 func (s *Self) isComplete(now time.Time, machine *gossip.Machine) bool {
-	if !machine.Whole(now) || machine.Isolated() {
+	if s.Life.StopRequested.Reached() || !machine.Whole(now) || machine.Isolated() {
 		return false
 	}
-	return s.Life.Settled.Reached() || len(machine.Disagreeing()) == 0
+	s.agreed = s.agreed || s.Life.Settled.Reached() || len(machine.Disagreeing()) == 0
+	return s.agreed
 }
 
 // changesServers reports whether an event can change the running servers. The query order alone does not show that, because

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -14,6 +15,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
 var (
@@ -29,6 +32,13 @@ func (s *Services) DialMember(ctx context.Context, peer string) (grpc.ClientConn
 		return nil, errManyMembers
 	}
 
+	if server, ok := s.listedServer(ctx, peer); ok {
+		if server.ID == s.Self.ID() {
+			return s.ownChannel(), nil
+		}
+		return s.Channel(server.ID, view.Paths(server.Addresses, server.Relays)), nil
+	}
+
 	id, err := s.Resolve(ctx, peer)
 	if err != nil {
 		return nil, err
@@ -37,17 +47,34 @@ func (s *Services) DialMember(ctx context.Context, peer string) (grpc.ClientConn
 		return s.Channel(id, s.AddressesOf(ctx, id)), nil
 	}
 
-	m := s.Self.Member()
-	if !m.Listening() {
+	if !s.Self.Member().Listening() {
 		return nil, errOwnClientMode
 	}
 	if err := s.lostMembership(ctx); err != nil {
 		return nil, err
 	}
+	return s.ownChannel(), nil
+}
 
+// listedServer returns the server whose full ID is text, if that needs no lookup. A program that shards its data dials
+// one of its providers for every request, which must not cost a turn of the event loop.
+func (s *Services) listedServer(ctx context.Context, text string) (membership.Server, bool) {
+	id, _ := pki.ParseID(text) // any other text yields the zero ID, which no server has
+	order, err := s.Self.Current(ctx)
+	server, listed := order.Server(id)
+
+	// In a partial view, the lookup also keeps the server listed.
+	_, complete := order.Servers()
+	usable := complete && cmp.Or(err, ctx.Err(), order.Membership()) == nil && !s.Life.Stopping.Reached()
+	return server, listed && usable && s.Self.Identify(id, server.Chain).EvictedAt == 0
+}
+
+// ownChannel returns the connection of a server to itself.
+func (s *Services) ownChannel() ownChannel {
+	m := s.Self.Member()
 	addresses := transport.OwnPortAddresses(m.GossipAddress)
-	channel := m.OwnPool.Channel(id, addresses, func(context.Context) []string { return addresses })
-	return ownChannel{channel: channel, self: s.Self}, nil
+	channel := m.OwnPool.Channel(s.Self.ID(), addresses, func(context.Context) []string { return addresses })
+	return ownChannel{channel: channel, self: s.Self}
 }
 
 // namesManyMembers reports whether peer is role:NAME or *.
