@@ -143,11 +143,6 @@ func (b panickyConn) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
-// A reader adapts a function to io.Reader.
-type reader func([]byte) (int, error)
-
-func (r reader) Read(b []byte) (int, error) { return r(b) }
-
 // panickyLog is a log handler that panics at each record.
 type panickyLog struct{ slog.Handler }
 
