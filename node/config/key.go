@@ -184,7 +184,7 @@ var table = []Key{
 	{
 		Path: "view.size", Type: Number, Live: true, Rule: "0 to 3500 (values below 256 are treated as 256)",
 		Doc: "The maximum number of server-mode peers that this node tracks. If your application needs to know " +
-			"every member, for example to build a hash ring, set this to at least the size of the network on " +
+			"every member, for example to shard data, set this to at least the size of the network on " +
 			"every node. Each tracked peer uses about 5 KiB of memory and adds 11 bytes in each direction to every gossip " +
 			"exchange.",
 		field: func(c *Config) any { return &c.View.Size }, check: numberWithin(0, 3500),
