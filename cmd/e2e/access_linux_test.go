@@ -332,6 +332,7 @@ func (n *accessNetwork) programWays() []way {
 		{name: "NewClientAllowing for a service", send: n.caller(valueOf(n.program.NewClientAllowing("g2g:///peer.Go", trusted))(t), "peer.Go")},
 		{name: "NewClientAllowing for an application", send: n.caller(valueOf(n.program.NewClientAllowing("g2g:///grpc-app/peer-app", trusted))(t), "any.Service")},
 		{name: "DialOptions for a service", send: n.caller(valueOf(grpc.NewClient("g2g:///peer.Go", options...))(t), "peer.Go")},
+		{name: "Providers of a service", send: n.providerCaller("peer.Go", trusted)},
 		{name: "DialContext for a role", send: writer(n.program.DialContext, "role:trusted:listener")},
 	}
 }
@@ -394,6 +395,18 @@ func (n *accessNetwork) caller(conn *grpc.ClientConn, service string) func(conte
 	n.t.Cleanup(func() { _ = conn.Close() })
 	return func(ctx context.Context, message string) {
 		_ = conn.Invoke(ctx, "/"+service+"/Send", wrapperspb.String(message), new(wrapperspb.StringValue))
+	}
+}
+
+// providerCaller is like caller, but has the program dial each provider that the list allows.
+func (n *accessNetwork) providerCaller(service string, allow node.AllowList) func(context.Context, string) {
+	return func(ctx context.Context, message string) {
+		list, _ := n.program.Providers(ctx, service, allow)
+		for _, p := range list.Peers {
+			if conn, err := n.program.Dial(ctx, p.ID.String()); err == nil {
+				_ = conn.Invoke(ctx, "/"+service+"/Send", wrapperspb.String(message), new(wrapperspb.StringValue))
+			}
+		}
 	}
 }
 
