@@ -70,7 +70,7 @@ func TestProvidersListsAllowedServers(t *testing.T) {
 
 // New measurements, certificates and heartbeat chains change no list.
 func TestProvidersChangeOnlyWithTheirEntries(t *testing.T) {
-	testenv.Medium(t)
+	testenv.Long(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder(withEcho)
 		other := nw.joinServer(1, root, withEcho)
