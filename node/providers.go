@@ -22,7 +22,7 @@ type ProviderList struct {
 
 // Providers lists the members that provide a service and that the list allows, including this node. The service is
 // the full name of a gRPC service, or that of a listener or route. It can be followed by tags that the providers must
-// have, as in "pkg.Store?zone=eu". Any member can set any tag, so only the allow list says whom to trust.
+// have, as in "pkg.Store?zone=eu". Any member can set any tag, so use the allow list for authorization.
 //
 // A provider is listed while it is alive or late, so a brief pause does not remove it. One whose service becomes
 // unhealthy is removed within about ten seconds.

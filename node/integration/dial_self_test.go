@@ -209,6 +209,21 @@ func TestDialSelfAcrossRotations(t *testing.T) {
 	}
 }
 
+// A stream to the node itself ends when its certificate is revoked, because whoever holds a leaked key could have opened it.
+func TestDialSelfStreamEndsWithItsCertificate(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder(withEcho)
+		roundTrip := openEchoStream(nw.t, a.dialSelf())
+		testutil.NoError(nw.t, roundTrip())
+
+		testutil.Must(a.Rotate(nw.t.Context(), true))
+		nw.advance(time.Second)
+		if roundTrip() == nil {
+			nw.t.Error("the stream carries data after its certificate was revoked")
+		}
+	})
+}
+
 // After a switch to another standing token, the node's calls to itself have only the roles of that token.
 func TestDialSelfFollowsTheStandingToken(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {

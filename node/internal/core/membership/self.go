@@ -160,7 +160,7 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 	}
 
 	now := time.Now()
-	// The events of this turn are emitted after the hooks, so whoever sees one finds the order marked or replaced.
+	// The events of this turn are emitted after the hooks, so a reader of an event finds the order pending or replaced.
 	published := s.order.now.Load()
 	serversChanged := slices.ContainsFunc(effects.Notices, changesServers) || s.isComplete(now, machine) != published.complete
 	if effects.Order || effects.Trust || serversChanged {
