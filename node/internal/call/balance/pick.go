@@ -124,10 +124,12 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 	return Decision{Wait: true, Until: now.Add(MaxHold)} // a pause or a penalty may end first
 }
 
-// inBurst reports whether a call may be held as part of a burst. That requires a call that is not urgent, that may
-// last long because its method is not known to be unary, and that arrived within burstGap of otherBegan.
+// inBurst reports whether a call may be held as part of a burst. That requires a call that is not urgent and has a
+// choice of providers, that may last long because its method is not known to be unary, and that arrived within burstGap
+// of otherBegan.
 func (p *Policy) inBurst(now time.Time, c *Call, otherBegan time.Time) bool {
-	return !p.Ordered && !c.Urgent && !c.method.timed() && c.arrived(now).Sub(otherBegan) < burstGap
+	hasChoice := !p.Ordered && c.Only.IsZero()
+	return hasChoice && !c.Urgent && !c.method.timed() && c.arrived(now).Sub(otherBegan) < burstGap
 }
 
 // arrived returns when the call was first picked for.

@@ -52,3 +52,20 @@ func TestOnlyItsProviderGetsACall(t *testing.T) {
 		}
 	}
 }
+
+// The tunnels that continue after a restart do not wait for other providers, as a burst of new ones does.
+func TestCallWithOnlyIsNotHeldAtTheStart(t *testing.T) {
+	own := &Provider{ID: pki.ID{1}}
+	p := &Policy{Starting: true}
+	p.Set(epoch, []*Provider{own})
+	own.SetState(epoch, Ready)
+
+	for i := range 3 {
+		if d := p.Pick(epoch, &Call{Only: own.ID}); d.Provider != own {
+			t.Errorf("call %d: got %+v, want its provider at once", i+1, d)
+		}
+	}
+	if d := p.Pick(epoch, new(Call)); !d.Wait {
+		t.Errorf("a new call: got %+v, want it held", d)
+	}
+}
