@@ -19,6 +19,9 @@ const (
 	NoMethodFormat  = "no method %s here"
 	TooLargeFormat  = "%s; raise proxy.max_message on both nodes, and check the backend's own limit"
 
+	// From a relay, at the end of an edge's stream.
+	RelayRestartingFormat = "it is restarting"
+
 	// To the clients of a forward: the service, then the cause.
 	ForwardFormat = "forward %s: %s"
 

@@ -26,6 +26,7 @@ func TestMatch(t *testing.T) {
 		{ProviderStoppingFormat, "the provider is stopping", []string{}},
 		{CallerStoppingFormat, "this node is stopping", []string{}},
 		{CallerStoppingFormat, "", nil},
+		{RelayRestartingFormat, "it is restarting", []string{}},
 	} {
 		if got, ok := Match(c.format, c.message); ok != (c.want != nil) || !slices.Equal(got, c.want) {
 			t.Errorf("Match(%q, %q) = %q, %t, want %q", c.format, c.message, got, ok, c.want)

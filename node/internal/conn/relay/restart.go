@@ -6,13 +6,14 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // While an edge or its relay restarts, the edge has no stream. Its callers then wait in a session that is held, as they would
 // at the edge's own port, and for as long as for any pickup.
 
 // ErrRestarting ends the sessions of a hub whose node restarts. The edge should open another at once.
-var ErrRestarting = errors.New("it is restarting")
+var ErrRestarting = errors.New(reason.RelayRestartingFormat)
 
 // Hold records that the edge is about to restart, so that its offers must wait for its next session.
 func (s *Session) Hold() {
