@@ -399,3 +399,63 @@ func TestNewNetworkNeedsNoWait(t *testing.T) {
 	}
 	nw.expectPromptCatchUp(nw.nodes, time.Second)
 }
+
+// restartBeside restarts a provider in place, while the callers are suspended and accept no connections.
+func (nw *testNetwork) restartBeside(provider *testNode, callers ...*testNode) {
+	for _, caller := range callers {
+		caller.step(func() { caller.Suspend(nw.now) })
+		caller.overwhelmed = true
+	}
+	provider.disk.CaughtUpAt = nw.now
+	provider.start()
+	nw.advance(records.BriefCatchUp / 4)
+}
+
+// showRecords has suspended nodes show their records twice. The first round may only introduce them.
+func (nw *testNetwork) showRecords(provider *testNode, callers ...*testNode) {
+	for range 2 {
+		for _, caller := range callers {
+			caller.step(func() { caller.ShowRecords(nw.now, []pki.ID{provider.ID()}) })
+		}
+		nw.advance(records.BriefCatchUp / 4)
+	}
+}
+
+// Callers that wait for their last calls before a restart end the catch-up of the provider that holds those calls, but only
+// if it has all of their records.
+func TestSuspendedCallersShowTheirRecords(t *testing.T) {
+	for _, missesRemoval := range []bool{false, true} {
+		nw := networkWithRole(t, 3)
+		root, provider, holder := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+		provider.kill()
+		if missesRemoval {
+			root.grantRoles(holder, pki.Roles{})
+		}
+		nw.advance(time.Second)
+		nw.restartBeside(provider, root, holder)
+		if provider.RolesSynchronized() || !provider.LastAwaited().IsZero() {
+			t.Fatalf("got calls released %t and the last peer %v, want a wait for both", provider.RolesSynchronized(), provider.LastAwaited())
+		}
+
+		nw.showRecords(provider, root, holder)
+		hasAllRecords := provider.rolesOf(holder).IsZero() == missesRemoval
+		if released := provider.RolesSynchronized(); released != hasAllRecords {
+			t.Errorf("with a missed removal %t: got calls released %t, want %t", missesRemoval, released, hasAllRecords)
+		}
+	}
+}
+
+// A suspended node receives no new records, so it cannot confirm that there are none.
+func TestSuspendedCallersAreNoWitnesses(t *testing.T) {
+	nw := networkWithRole(t, catchUpQuorum+2)
+	slow, provider, callers := nw.nodes[0], nw.nodes[1], nw.nodes[2:]
+	slow.overwhelmed = true
+	nw.partitioned = func(x, y *testNode) bool { return x == slow || y == slow }
+	provider.kill()
+	nw.restartBeside(provider, callers...)
+
+	nw.showRecords(provider, callers...)
+	if provider.RolesSynchronized() || provider.LastAwaited() != slow.ID() {
+		t.Errorf("got calls released %t and the last peer %v, want a wait for %v", provider.RolesSynchronized(), provider.LastAwaited(), slow.ID())
+	}
+}

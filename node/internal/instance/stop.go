@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
@@ -14,6 +16,9 @@ import (
 
 // minHandOverTime lets a node find out whether its samples have other copies, however short stop.timeout is.
 const minHandOverTime = time.Second
+
+// showRecordsEvery is longer than most restarts wait for their calls, so those send nothing.
+const showRecordsEvery = 200 * time.Millisecond
 
 // drain waits up to stop.timeout for application calls to end, and meanwhile hands over the samples. It
 // records what it cuts or keeps in n.losses. It stops the forwards last, because the handler of a member's call may
@@ -96,6 +101,7 @@ func (n *Instance) pause() {
 	}
 	outbound, cancel := n.restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
 	defer cancel()
+	n.Loop.Go(func() { n.showRecords(outbound) })
 	ports.Drain(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	n.Services.Routes.HandOverBackends(sockets)
@@ -108,6 +114,19 @@ func (n *Instance) pause() {
 		n.Log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)
 	}
 	n.logLostPaths()
+}
+
+// showRecords keeps the providers that have just restarted from holding this node's last calls, until ctx ends. Each would
+// otherwise wait for the other. It repeats, because a provider can return at any time.
+func (n *Instance) showRecords(ctx context.Context) {
+	for chans.Sleep(ctx, showRecordsEvery) {
+		providers := n.Services.Calls.Providers()
+		n.Loop.Offer(func(now time.Time, m *gossip.Machine) {
+			if m != nil {
+				m.ShowRecords(now, providers)
+			}
+		})
+	}
 }
 
 // drainInbound closes the node's ports, and waits for the calls that it serves or relays until ctx ends. It returns the

@@ -14,7 +14,7 @@ const CheckMethod = "g2g.Check"
 func (r *Rule) Check(ctx context.Context, from pki.Member) error {
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()
-	_, why := r.authorize(ctx, from, false)
+	_, why := r.authorize(ctx, nil, from, false)
 	if why == nil && r.draining {
 		return r.errDraining()
 	}

@@ -25,10 +25,10 @@ const roleDomain = "g2g.roles"
 
 // authorize returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents
 // count too, because they may not have spread yet. The caller holds the lock, which authorize may
-// release for a while.
-func (r *Rule) authorize(ctx context.Context, from pki.Member, mayWait bool) (pki.Roles, *status.Status) {
+// release for a while. conn may be nil.
+func (r *Rule) authorize(ctx context.Context, conn *Conn, from pki.Member, mayWait bool) (pki.Roles, *status.Status) {
 	t := r.tracker
-	catchingUp, why := r.hold(ctx, from, mayWait)
+	catchingUp, why := r.hold(ctx, conn, from, mayWait)
 	if why != nil {
 		return pki.Roles{}, why
 	}
@@ -49,7 +49,7 @@ func (r *Rule) authorize(ctx context.Context, from pki.Member, mayWait bool) (pk
 // still catching up afterward. The call also waits for the grants of roles, but only if mayWait is set, the allow list
 // needs them, and the call has no other provider to try. The caller holds the lock, which hold may release for a
 // while.
-func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchingUp bool, why *status.Status) {
+func (r *Rule) hold(ctx context.Context, conn *Conn, from pki.Member, mayWait bool) (catchingUp bool, why *status.Status) {
 	t := r.tracker
 	if t.config.CatchingUp == nil || !t.config.CatchingUp() {
 		return false, nil
@@ -63,7 +63,7 @@ func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchin
 	// A call beyond the limit on held calls fails at once.
 	err := allow.ErrUnsynchronized
 	if t.held.Add(1) <= MaxPerMember {
-		err = t.config.AwaitRecords(ctx, from, needsRoles && waitsForRoles)
+		err = t.config.AwaitRecords(ctx, from, needsRoles && waitsForRoles, conn.restartNotice())
 	}
 	if err != nil {
 		return true, status.Newf(codes.Unavailable, "%s: %v", r.service, err)

@@ -218,7 +218,7 @@ func (t *Tracker) enforce(limit int64) bool {
 	t.blameBacklogs(&e, used)
 	if e.held >= used/4 {
 		// The holders explain the excess. Free enough to get an eighth below the limit.
-		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
+		t.reportShed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
 		t.unexplained = 0
 		return true
 	}
@@ -234,7 +234,7 @@ func (t *Tracker) enforce(limit int64) bool {
 	displaced := t.displaceWaiting(pki.ID{})
 	t.mu.Unlock()
 	if displaced {
-		t.config.Shed(0, 1)
+		t.reportShed(0, 1)
 		return true
 	}
 
@@ -246,9 +246,17 @@ func (t *Tracker) enforce(limit int64) bool {
 	}
 	heaviest := slices.MaxFunc(e.holders, func(a, b *holder) int { return cmp.Compare(weight(a), weight(b)) })
 	heaviest.conn.close()
-	t.config.Shed(0, 1)
+	t.reportShed(0, 1)
 	return true
 }
+
+func (t *Tracker) reportShed(calls, conns int) {
+	t.shedCount.Add(int64(calls + conns))
+	t.config.Shed(calls, conns)
+}
+
+// ShedCount returns how many calls and connections the tracker has ended to free memory.
+func (t *Tracker) ShedCount() int { return int(t.shedCount.Load()) }
 
 // shed ends calls and local connections whose estimates add up to excess, and returns their numbers. Each step takes
 // the largest holder, and ends its oldest stalled call or, if that would not help, closes it.

@@ -28,7 +28,7 @@ var cannotFailOver = metadata.NewIncomingContext(context.Background(), metadata.
 func (c *Call) Judge() (pki.Roles, *status.Status) {
 	c.rule.tracker.mu.Lock()
 	defer c.rule.tracker.mu.Unlock()
-	return c.rule.authorize(cannotFailOver, pki.Member{ID: c.peer, Chain: c.chain}, true)
+	return c.rule.authorize(cannotFailOver, c.conn, pki.Member{ID: c.peer, Chain: c.chain}, true)
 }
 
 // An Event is a header block within a whole connection. One block can both begin and end a call.

@@ -59,6 +59,14 @@ func (t *Tracker) Pausing(side Side) context.Context { return t.pausing[side].Co
 // CallerRestarts records that the member of an inbound connection has announced its restart.
 func (c *Conn) CallerRestarts() { c.callerRestarts.raise() }
 
+// restartNotice returns a channel that [Conn.CallerRestarts] closes, or nil if c is nil or not a member's.
+func (c *Conn) restartNotice() <-chan struct{} {
+	if c == nil || c.kind != Member {
+		return nil
+	}
+	return c.callerRestarts.Done()
+}
+
 // Pausing returns the contexts of which one ends when the inbound call must pause.
 func (c *Call) Pausing() []context.Context {
 	t := c.rule.tracker

@@ -80,10 +80,10 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	r.stats.Calls++
 	var why *status.Status
 	if r.side == Server {
-		c.Roles, why = r.authorize(ctx, from, true)
+		c.Roles, why = r.authorize(ctx, conn, from, true)
 	} else {
 		// A forward has no provider yet, so SetPeer applies its allow list later.
-		_, why = r.hold(ctx, from, true)
+		_, why = r.hold(ctx, conn, from, true)
 	}
 	if why == nil {
 		why = status.Convert(r.checkCapacity(ctx, conn, peer, method))

@@ -1,11 +1,14 @@
 package inflight
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -35,6 +38,21 @@ func (t *Tracker) Forwarded() (calls int) {
 		calls += conn.forwarded()
 	}
 	return calls
+}
+
+// Providers returns the providers of the calls through forwards that are running, each once.
+func (t *Tracker) Providers() []pki.ID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	providers := map[pki.ID]bool{}
+	for conn := range t.conns {
+		for call := range conn.tracked {
+			if call.rule.side == Client && !call.peer.IsZero() {
+				providers[call.peer] = true
+			}
+		}
+	}
+	return slices.Collect(maps.Keys(providers))
 }
 
 // CutForwarded ends the calls through forwards, and returns what [Tracker.Forwarded] would have.

@@ -46,9 +46,9 @@ type Config struct {
 	ChainOf  func(pki.ID) pki.Chain
 
 	// While CatchingUp reports true, new calls wait in AwaitRecords, which fails if their caller has lost
-	// its membership meanwhile. Both may be nil.
+	// its membership meanwhile. Both may be nil. callerRestarts is closed once the caller has announced its restart.
 	CatchingUp   func() bool
-	AwaitRecords func(ctx context.Context, caller pki.Member, needsRoles bool) error
+	AwaitRecords func(ctx context.Context, caller pki.Member, needsRoles bool, callerRestarts <-chan struct{}) error
 
 	// Learn applies the grants that a caller presents. It may be nil, and may block.
 	Learn func(ctx context.Context, caller pki.Chain, grants []byte)
@@ -75,6 +75,7 @@ type Tracker struct {
 	calls       atomic.Int64      // of all connections
 	held        atomic.Int64      // calls in Config.AwaitRecords
 	refusals    atomic.Int64      // of header claims, since the last report
+	shedCount   atomic.Int64      // see ShedCount
 	watching    atomic.Bool       // a memory check is scheduled or running
 	unexplained int               // checks in a row; see maxUnexplained
 	unmatched   [sides]failureLog // see LogUnmatched

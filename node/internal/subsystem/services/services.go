@@ -134,7 +134,7 @@ func New(cfg Config) *Services {
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
 		OwnsHeap: s.Standalone, Trail: s.Events.Trail, Log: s.Log, NameOf: s.NameOf,
-		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsFor,
+		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsForCall,
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
 	s.SetMemory(limits)
