@@ -80,7 +80,7 @@ func (n *Instance) drain() error {
 // only briefly for other calls, because new connections wait meanwhile. The forwards come last here too.
 func (n *Instance) pause() {
 	calls, sockets := n.Services.Calls, n.opt.inherited.Sockets
-	abandonedBefore := calls.Abandoned()
+	abandonedBefore, shedBefore := calls.Abandoned(), calls.ShedCount()
 	lost := inflight.Losses{Timeout: n.Settings().Stop.Timeout}
 
 	n.Relays.HoldCallers()
@@ -105,7 +105,7 @@ func (n *Instance) pause() {
 	ports.Drain(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	n.Services.Routes.HandOverBackends(sockets)
-	lost.Calls += sockets.Unkept()
+	lost.Calls += sockets.Unkept() + calls.ShedCount() - shedBefore
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.Relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls

@@ -53,6 +53,8 @@ type ForwardsConfig struct {
 	// Handover holds the ports and tunnels that outlive a restart. It may be nil.
 	Handover *handover.Set
 
+	Spools *SpoolDir // may be nil
+
 	// ProviderRestarts returns a context that ends when the peer of a stream announces its restart. The function and its
 	// result may be nil.
 	ProviderRestarts func(stream context.Context) context.Context

@@ -34,6 +34,7 @@ type RoutesConfig struct {
 	Calls      *inflight.Tracker
 	MaxMessage int
 	Log        *slog.Logger
+	Spools     *SpoolDir // may be nil
 
 	// Changed is called when a backend becomes unhealthy or recovers.
 	Changed func(RouteStatus)

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 )
 
 const (
@@ -117,7 +118,8 @@ func (s *socket) limitBuffers(budget *flowctl.Budget) {
 
 func (s *socket) close() {
 	_ = s.conn.Close()
-	s.settle(false)
+	s.spool.release()
+	s.settle(handover.Reset)
 }
 
 // read returns the next bytes in a buffer from the pool.
@@ -198,7 +200,11 @@ func (s *socket) receive(from messageStream, d inflight.Direction) error {
 	var f frame
 	var scratch net.Buffers
 	s.limitBuffers(s.call.Budget())
-	if err := s.flushSpool(s.writeOrSpool); err != nil {
+
+	s.call.Sending(d, 0) // the stream's window fills meanwhile
+	err := s.flushSpool(true)
+	s.call.Sent(d)
+	if err != nil {
 		return socketError{err}
 	}
 
@@ -209,7 +215,7 @@ func (s *socket) receive(from messageStream, d inflight.Direction) error {
 			return err
 		}
 		if f.data.Len() == 0 { // an empty message is a half-close
-			if len(s.spool) == 0 {
+			if s.spool.isEmpty() {
 				s.closeWrite()
 			}
 			return nil

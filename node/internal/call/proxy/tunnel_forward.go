@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -137,6 +138,7 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 		return err
 	}
 	err = run(ctx)
+	s.spool.release()
 	s.call.Keep(0)
 	return s.call.End(err)
 }
@@ -225,7 +227,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 			s.connected(seen)
 		}
 	}
-	s.settle(true)
+	s.settle(handover.Continued)
 	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
 }
 
@@ -315,6 +317,7 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 
 	var marked atomic.Bool
 	sent := make(chan struct{})
+	s.requestsSent = sent
 	go func() {
 		defer close(sent)
 		if s.sendRequests(ctx, out, cancel, pausing) {
@@ -348,7 +351,7 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 	case succeeded && marked.Load() && inflight.IsPaused(out.Trailer()):
 		s.paused = true
 		return nil
-	case errors.Is(err, io.EOF) && len(s.spool) > 0: // the tunnel has ended ahead of a slow client
+	case errors.Is(err, io.EOF) && !s.spool.isEmpty(): // the tunnel has ended ahead of a slow client
 		s.paused = true
 		s.ended = true
 		return nil

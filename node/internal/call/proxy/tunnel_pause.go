@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,7 +21,8 @@ import (
 //
 //  1. The restarting node announces the restart on its connections. Both ends then spool what they receive, so that the
 //     stream empties however slowly the client and the backend read.
-//  2. The caller's node stops reading from its client, and sends the mark: a message that equals the tunnel's token.
+//  2. The caller's node stops reading from its client, and sends the mark: a message that equals the tunnel's token. It
+//     empties the stream only after that, because the provider would fill the spool as fast as its backend writes.
 //  3. On the mark, the provider stops reading from its backend, parks that socket, and ends the stream with a trailer.
 //  4. Nothing is in transit any more, so the two sockets and their spools are all that must be kept. A socket remembers a
 //     half-close by itself, and reports it again.
@@ -40,10 +42,13 @@ type pauseState struct {
 	token    string // empty unless this end can pause
 	pausable bool   // both ends of the present stream can
 
-	inherited func(continued bool) // see settle; nil unless the socket is from the previous program
+	inherited func(handover.Outcome) // see settle; nil unless the socket is from the previous program
 
 	spooling atomic.Bool
-	spool    []byte // received but not yet written; owned by the goroutine that receives
+	spool    spool     // owned by the goroutine that receives
+	spoolDir *SpoolDir // may be nil
+
+	requestsSent <-chan struct{} // at a forward, is closed after the last message of the present stream
 }
 
 // onPause makes the socket spool once one of the signals ends, and then calls next, unless that is nil. It does neither
@@ -88,9 +93,9 @@ func (s *socket) unpause() {
 }
 
 // settle lets g2g restart know whether an inherited socket has found its tunnel again. Only its first call counts.
-func (s *socket) settle(continued bool) {
+func (s *socket) settle(outcome handover.Outcome) {
 	if s.inherited != nil {
-		s.inherited(continued)
+		s.inherited(outcome)
 	}
 }
 
@@ -117,7 +122,7 @@ func receiveMark(from messageStream, token string) error {
 
 // writeOrSpool writes data to the socket, or adds it to the spool while the tunnel pauses.
 func (s *socket) writeOrSpool(data net.Buffers) error {
-	if len(s.spool) == 0 {
+	if s.spool.isEmpty() {
 		rest, err := s.writeUntilPause(data, true)
 		if err != nil || len(rest) == 0 {
 			return err
@@ -125,35 +130,60 @@ func (s *socket) writeOrSpool(data net.Buffers) error {
 		data = rest
 	}
 
-	for _, b := range data {
-		s.spool = append(s.spool, b...)
+	if s.requestsSent != nil { // see step 2
+		<-s.requestsSent
 	}
-	s.call.Keep(len(s.spool))
+	s.spool.add(data)
+	s.chargeSpool()
 	if !s.call.Budget().CanSpool() { // the tunnel waits for its reader again
-		return s.flushSpool(s.write)
+		return s.flushSpool(false)
 	}
 	return nil
 }
 
-// flushSpool empties the spool through write, which may fill it again.
-func (s *socket) flushSpool(write func(net.Buffers) error) error {
-	data := s.spool
-	if len(data) == 0 {
+// chargeSpool moves the spool to disk if memory is scarce, and charges the call for what stays in memory.
+func (s *socket) chargeSpool() {
+	if s.spoolDir != nil && !s.call.FitsEveryCall(int64(s.spool.inMemory())) {
+		s.spool.spill(s.spoolDir)
+	}
+	s.call.Keep(s.spool.inMemory())
+}
+
+// flushSpool writes the spool to the socket. If yields is set, it leaves the rest once the socket is spooling.
+func (s *socket) flushSpool(yields bool) error {
+	if s.spool.isEmpty() {
 		return nil
 	}
-	s.spool = nil
-	s.call.Keep(len(data))
-	err := write(net.Buffers{data})
-	s.call.Keep(len(s.spool))
-	return err
+	buffer := chunks.forCall(s.call)
+	defer chunks.Put(buffer)
+
+	for s.chargeSpool(); !s.spool.isEmpty(); s.chargeSpool() {
+		data, err := s.spool.peek(*buffer)
+		if err != nil {
+			s.close() // its peer would otherwise wait for the lost bytes
+			return err
+		}
+
+		rest, err := s.writeUntilPause(net.Buffers{data}, yields)
+		if err != nil {
+			return err
+		}
+		if len(rest) > 0 {
+			s.spool.discard(len(data) - len(rest[0]))
+			s.chargeSpool()
+			return nil
+		}
+		s.spool.discard(len(data))
+	}
+	return nil
 }
 
 // finishSpool delivers the spool and the half-close behind it, to a backend whose client has left.
 func (s *socket) finishSpool() error {
-	if len(s.spool) == 0 {
+	if s.spool.isEmpty() {
 		return nil
 	}
-	if err := s.flushSpool(s.write); err != nil {
+	if err := s.flushSpool(false); err != nil {
 		return socketError{err}
 	}
 	s.closeWrite()
@@ -168,9 +198,11 @@ func (s *socket) canHandOver() bool {
 
 // A pausedEnd describes one end of a paused tunnel to the next program.
 type pausedEnd struct {
-	Token   string `json:"token"`
-	Service string `json:"service"` // of the route or forward
-	Address string `json:"address"` // the backend's, or the key of the forward's port
+	Token   string `json:"token,omitempty"` // empty if Spilled has it
+	Service string `json:"service"`         // of the route or forward
+	Address string `json:"address"`         // the backend's, or the key of the forward's port
+
+	Spilled *spilledEnd `json:"spilled,omitempty"` // set if the spool has a file
 
 	Caller []byte `json:"caller,omitempty"` // at a route: its admission chain
 
@@ -182,20 +214,48 @@ type pausedEnd struct {
 	Ended    bool   `json:"ended,omitempty"`
 }
 
-// handOver keeps the socket for the next program. Its data is a line with end, followed by the spool.
-func (s *socket) handOver(set *handover.Set, name string, end pausedEnd) error {
-	end.Token = s.token
-	line, _ := json.Marshal(end) // cannot fail for this type
-	return set.KeepConn(name, s.underlying(), slices.Concat(line, []byte("\n"), s.spool))
+// A spilledEnd describes the file of a spool. It holds the token, so that release 0.8 resets the connection instead of
+// skipping the bytes in that file.
+type spilledEnd struct {
+	spoolExtent
+	Token string `json:"token"`
 }
 
-// inheritSocket undoes handOver. It reports false if the data is malformed.
-func inheritSocket(in handover.Inherited) (s *socket, end pausedEnd, ok bool) {
-	line, spool, _ := bytes.Cut(in.Data, []byte("\n"))
+// handOver keeps the socket for the next program. Its data is a line with end, followed by the spool's bytes in memory.
+func (s *socket) handOver(set *handover.Set, name string, end pausedEnd) error {
+	s.spool.mu.Lock()
+	defer s.spool.mu.Unlock()
+
+	var file *os.File
+	if spilled := s.spool.file; spilled != nil {
+		end.Spilled = &spilledEnd{spoolExtent: spilled.spoolExtent, Token: s.token}
+		file = spilled.take()
+	} else {
+		end.Token = s.token
+	}
+
+	line, _ := json.Marshal(end) // cannot fail for this type
+	if err := set.KeepConn(name, s.underlying(), slices.Concat(line, []byte("\n"), s.spool.tail), file); err != nil {
+		return err
+	}
+	s.settle(handover.PassedOn)
+	return nil
+}
+
+// inheritSocket undoes handOver. It reports false if the data is malformed. The caller must close the socket, even then.
+func inheritSocket(in handover.Inherited, dir *SpoolDir) (s *socket, end pausedEnd, ok bool) {
+	line, tail, _ := bytes.Cut(in.Data, []byte("\n"))
 	err := json.Unmarshal(line, &end)
 	s = newSocket(in.Conn)
 	s.inherited = in.Settle
 	s.token = end.Token
-	s.spool = spool
-	return s, end, err == nil && len(end.Token) == tokenSize
+	s.spool.tail = tail
+	s.spoolDir = dir
+
+	if end.Spilled != nil && dir != nil {
+		if s.spool.file = dir.inherit(in.Spool, end.Spilled.spoolExtent); s.spool.file != nil {
+			s.token = end.Spilled.Token
+		}
+	}
+	return s, end, err == nil && len(s.token) == tokenSize
 }

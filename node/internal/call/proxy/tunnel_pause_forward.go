@@ -54,6 +54,7 @@ func (s *socket) allowPause(c ForwardsConfig) {
 		s.token = rand.Text()
 	}
 	s.providerRestarts = c.ProviderRestarts
+	s.spoolDir = c.Spools
 }
 
 // allowHandOver lets the tunnel outlive the restart of this node too. Its owner must call handOver if it ends paused.
@@ -83,7 +84,7 @@ func (f *forward) continueTunnel(ctx context.Context, s *socket) error {
 	ctx = metadata.AppendToOutgoingContext(ctx, inflight.Continue, "true", inflight.Last, "true")
 	began := time.Now()
 	s.dialDeadline = began.Add(inflight.PauseLimit)
-	s.call.Keep(len(s.spool))
+	s.chargeSpool()
 
 	for delay := firstDelay; !s.mustHandOver(); delay = min(2*delay, maxDelay) {
 		continued, err := f.offerPaused(ctx, s, time.Since(began))
@@ -110,14 +111,14 @@ func (f *forward) continueTunnel(ctx context.Context, s *socket) error {
 func (s *socket) deliverRest(ctx context.Context) {
 	defer context.AfterFunc(ctx, s.close)()
 	s.unpause()
-	s.settle(true)
+	s.settle(handover.Continued)
 	if s.restarting != nil {
 		defer s.onPause([]context.Context{s.restarting}, nil)()
 	}
 
 	// As on a stream, a write to a client that has left is no error of the tunnel.
-	err := s.flushSpool(s.writeOrSpool)
-	s.paused = err == nil && len(s.spool) > 0
+	err := s.flushSpool(true)
+	s.paused = err == nil && !s.spool.isEmpty()
 	if err == nil && !s.paused {
 		s.closeWrite()
 	}
@@ -199,36 +200,45 @@ func (f *Forwards) HandOverPorts() {
 // not run concurrently with a change of the forwards.
 func (f *Forwards) InheritClients() {
 	f.config.Handover.TakeConns(handover.Client, func(in handover.Inherited) bool {
-		client, end, ok := inheritSocket(in)
-		protocol := config.ProtocolTCP
-		if end.Proxied != "" {
-			protocol = config.ProtocolHTTPProxy
-		}
-		entries := *f.entries.Load()
-		i := slices.IndexFunc(entries, func(e entry) bool {
-			return e.port.key == end.Address && e.service == end.Service && e.protocol == protocol
-		})
-		if !ok || i < 0 {
+		client, end, ok := inheritSocket(in, f.config.Spools)
+		if !ok || !f.continueClient(client, end) {
+			client.close()
 			return false
 		}
-
-		if in.Conn.RemoteAddr() == nil { // it may still have data to read
-			from, _ := netip.ParseAddrPort(end.Client)
-			client.conn = endedConn{Conn: in.Conn, remote: net.TCPAddrFromAddrPort(from)}
-		}
-		client.provider, _ = pki.ParseID(end.Provider) // zero if the tunnel has not opened
-		client.paused = !client.provider.IsZero()
-		client.established = client.paused
-		client.byMember = end.ByMember
-		client.ended = end.Ended
-		switch s := entries[i].port.server.(type) {
-		case *tunnelServer:
-			return s.start(entries[i].forward, client)
-		case *httpServer:
-			return s.continueConnect(entries[i].forward, client, end.Proxied)
-		}
-		return false
+		return true
 	})
+}
+
+// continueClient runs the tunnel of an inherited socket in the background. It reports false if no forward takes it.
+func (f *Forwards) continueClient(client *socket, end pausedEnd) bool {
+	protocol := config.ProtocolTCP
+	if end.Proxied != "" {
+		protocol = config.ProtocolHTTPProxy
+	}
+	entries := *f.entries.Load()
+	i := slices.IndexFunc(entries, func(e entry) bool {
+		return e.port.key == end.Address && e.service == end.Service && e.protocol == protocol
+	})
+	if i < 0 {
+		return false
+	}
+
+	if client.conn.RemoteAddr() == nil { // it may still have data to read
+		from, _ := netip.ParseAddrPort(end.Client)
+		client.conn = endedConn{Conn: client.conn, remote: net.TCPAddrFromAddrPort(from)}
+	}
+	client.provider, _ = pki.ParseID(end.Provider) // zero if the tunnel has not opened
+	client.paused = !client.provider.IsZero()
+	client.established = client.paused
+	client.byMember = end.ByMember
+	client.ended = end.Ended
+	switch s := entries[i].port.server.(type) {
+	case *tunnelServer:
+		return s.start(entries[i].forward, client)
+	case *httpServer:
+		return s.continueConnect(entries[i].forward, client, end.Proxied)
+	}
+	return false
 }
 
 // An endedConn is an inherited connection whose client has closed or reset it. The gate still needs its address.

@@ -76,7 +76,7 @@ func (p *pausedBackends) park(rt *route, caller pki.Member, s *socket) {
 	p.parked[key] = parked
 	parked.expiry = time.AfterFunc(inflight.PauseLimit, reset)
 	s.call = rt.rule.Park(caller, reset)
-	s.call.Keep(len(s.spool))
+	s.chargeSpool()
 	if program, ok := s.conn.(*pipe); ok {
 		s.call.WatchDelivery(program.ended)
 	}
@@ -146,7 +146,7 @@ func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call
 
 	parked.end(nil)
 	parked.socket.unpause()
-	parked.socket.settle(true)
+	parked.socket.settle(handover.Continued)
 	return parked.socket, nil
 }
 
@@ -172,18 +172,27 @@ func (r *Routes) HandOverBackends(set *handover.Set) {
 // InheritBackends parks the sockets that the previous program has handed over, if their routes are unchanged.
 func (r *Routes) InheritBackends(set *handover.Set, genesis pki.Genesis) {
 	set.TakeConns(handover.Backend, func(in handover.Inherited) bool {
-		s, end, ok := inheritSocket(in)
-		rt := (*r.table.Load())[end.Service]
-		if !ok || rt == nil || !rt.TCP() || rt.Address != end.Address {
+		s, end, ok := inheritSocket(in, r.config.Spools)
+		if !ok || !r.parkInherited(s, end, genesis) {
+			s.close()
 			return false
 		}
-		chain, err := pki.VerifyChain(end.Caller, genesis)
-		if err != nil {
-			return false
-		}
-		r.paused.park(rt, pki.Member{ID: chain.Subject().ID(), Chain: chain}, s)
 		return true
 	})
+}
+
+// parkInherited reports false if no route takes the socket.
+func (r *Routes) parkInherited(s *socket, end pausedEnd, genesis pki.Genesis) bool {
+	rt := (*r.table.Load())[end.Service]
+	if rt == nil || !rt.TCP() || rt.Address != end.Address {
+		return false
+	}
+	chain, err := pki.VerifyChain(end.Caller, genesis)
+	if err != nil {
+		return false
+	}
+	r.paused.park(rt, pki.Member{ID: chain.Subject().ID(), Chain: chain}, s)
+	return true
 }
 
 // Withdraw asks the callers of all routes to prefer other providers from now on, but refuses none of them. It must not run

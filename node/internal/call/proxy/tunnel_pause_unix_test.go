@@ -20,6 +20,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -41,6 +42,10 @@ type restartable struct {
 
 	trackers []*inflight.Tracker // of all programs so far
 	spooled  map[string]bool     // the names of the items that were handed over with a spool
+
+	memory   int64 // of the next programs; 0 for the default
+	spools   *SpoolDir
+	inMemory int // the most bytes of spools that one program has handed over outside of files
 }
 
 // smallSendBuffer lets a reader stall its tunnel with little data.
@@ -48,8 +53,10 @@ func smallSendBuffer(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_SNDBUF, 32<<10) })
 }
 
-func newRestartable(t *testing.T) *restartable {
-	r := &restartable{tunnel: tunnel{T: t, backend: listen(t)}, spooled: map[string]bool{}}
+func newRestartable(t *testing.T) *restartable { return newRestartableWith(t, 0) }
+
+func newRestartableWith(t *testing.T, memory int64) *restartable {
+	r := &restartable{tunnel: tunnel{T: t, backend: listen(t)}, spooled: map[string]bool{}, memory: memory, spools: newSpoolDir(t)}
 	founder, caller := testutil.Identity("founder"), testutil.Identity("caller")
 	r.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
 	r.caller = pki.Member{ID: caller.ID(), Chain: testutil.Must(pki.AdmitRoot(founder, r.genesis, caller.Key(), time.Now()))}
@@ -70,7 +77,7 @@ func newRestartable(t *testing.T) *restartable {
 }
 
 func (r *restartable) newTracker() *inflight.Tracker {
-	calls := inflight.NewTracker(inflight.Config{})
+	calls := inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(r.memory)})
 	r.trackers = append(r.trackers, calls)
 	return calls
 }
@@ -82,7 +89,7 @@ func (r *restartable) startProvider(inherited *handover.Set) int {
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return (&net.Dialer{Control: smallSendBuffer}).DialContext(ctx, "tcp", address)
 		},
-		Calls: r.calls, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
+		Calls: r.calls, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {}, Spools: r.spools,
 	})
 	r.Cleanup(routes.Close)
 	routes.Apply([]config.Passage{r.route}, 0)
@@ -100,7 +107,7 @@ func (r *restartable) startCaller(inherited *handover.Set) int {
 			return (&net.ListenConfig{Control: smallSendBuffer}).Listen(r.Context(), network, address)
 		},
 		Network: &roundRobin{peers: []fakePeer{r.peer}, flags: view.OfferTCP},
-		Calls:   r.newTracker(), Log: slog.New(slog.DiscardHandler), Handover: inherited,
+		Calls:   r.newTracker(), Log: slog.New(slog.DiscardHandler), Handover: inherited, Spools: r.spools,
 		ProviderRestarts: func(context.Context) context.Context { return r.routes.Load().config.Calls.Pausing(inflight.Server) },
 	})
 	r.Cleanup(r.forwards.Close)
@@ -135,17 +142,21 @@ func (r *restartable) stopCaller() *handover.Set {
 
 func (r *restartable) inherit(kept *handover.Set) *handover.Set {
 	next := new(handover.Set)
+	inMemory := 0
 	for _, item := range kept.TakeKept() {
 		if item.Name == handover.Listener {
 			next.InheritListener(string(item.Data), testutil.Must(net.FileListener(item.File)))
 			_ = item.File.Close()
 			continue
 		}
-		if _, spool, _ := bytes.Cut(item.Data, []byte("\n")); len(spool) > 0 {
+		line, tail, _ := bytes.Cut(item.Data, []byte("\n"))
+		if len(tail) > 0 || bytes.Contains(line, []byte(`"spilled"`)) {
 			r.spooled[item.Name] = true
 		}
+		inMemory += len(tail)
 		next.InheritConn(item)
 	}
+	r.inMemory = max(r.inMemory, inMemory)
 	return next
 }
 
@@ -228,7 +239,26 @@ func runFlow(restarted context.Context, t *testing.T, name string, state flowSta
 // Whatever its two directions do, a tunnel outlives the restart of either node and of both, and every byte arrives once.
 func TestTunnelsOutliveRestarts(t *testing.T) {
 	testenv.Medium(t)
-	r, random := newRestartable(t), rand.NewChaCha8([32]byte{1})
+	restartUnderFlows(t, newRestartable(t))
+}
+
+// That also holds if the data in transit exceeds the memory of the nodes, and their spools stay far below that.
+func TestTunnelsOutliveRestartsWithLittleMemory(t *testing.T) {
+	testenv.Medium(t)
+	const memory = 512 << 10
+	r := newRestartableWith(t, memory)
+	restartUnderFlows(t, r)
+	if r.inMemory > memory/2 {
+		t.Errorf("a program has kept %d bytes in memory, want at most %d", r.inMemory, memory/2)
+	}
+	if used := r.spools.used.Load(); used != 0 {
+		t.Errorf("the tunnels have left %d bytes on disk, want none", used)
+	}
+}
+
+// restartUnderFlows restarts both nodes repeatedly, with a tunnel in each combination of states.
+func restartUnderFlows(t *testing.T, r *restartable) {
+	random := rand.NewChaCha8([32]byte{1})
 	restarted, finish := context.WithCancel(t.Context())
 	var flows, ready sync.WaitGroup
 	defer flows.Wait()
@@ -283,6 +313,54 @@ func TestTunnelsOutliveRestarts(t *testing.T) {
 	}
 }
 
+// A connection that is still paused at the next restart counts as paused, and its program need not wait for it.
+func TestConnectionThatIsPassedOnIsNotReset(t *testing.T) {
+	r := newRestartable(t)
+	client, server := r.openFully()
+	want := handover.Outcomes{Paused: 1}
+	check := func(whose string, inherited *handover.Set) {
+		if got := inherited.Outcomes(); got != want || inherited.Unsettled() != 0 {
+			t.Errorf("%s: got %+v with %d unsettled, want %+v with none", whose, got, inherited.Unsettled(), want)
+		}
+	}
+
+	// Each node restarts twice while the other is away.
+	backends, clients := r.stopProvider(), r.stopCaller()
+	r.startCaller(clients)
+	nextClients := r.stopCaller()
+	check("the caller", clients)
+
+	r.startProvider(backends)
+	nextBackends := r.stopProvider()
+	check("the provider", backends)
+
+	r.startProvider(nextBackends)
+	r.startCaller(nextClients)
+	r.ping(client, server)
+	r.ping(server, client)
+}
+
+// Release 0.8 does not know the file of a spool, so it must find no token and reset the connection.
+func TestSpilledSocketContinuesOnlyWithItsFile(t *testing.T) {
+	dir := newSpoolDir(t)
+	s := newSocket(testutil.Must(net.Dial("tcp", listen(t).Addr().String())))
+	s.token = testToken
+	s.spool.tail = []byte("unwritten")
+	s.spool.spill(dir)
+	var set handover.Set
+	testutil.NoError(t, s.handOver(&set, handover.Client, pausedEnd{}))
+	items := set.TakeKept()
+	defer handover.Close(items)
+
+	if _, end, ok := inheritSocket(handover.Inherited{Data: items[0].Data}, dir); ok || end.Token != "" {
+		t.Errorf("without the file: got ok = %t and the token %q, want neither", ok, end.Token)
+	}
+	next, _, ok := inheritSocket(handover.Inherited{Data: items[0].Data, Spool: items[1].File}, dir)
+	if got, err := next.spool.peek(make([]byte, 100)); !ok || string(got) != "unwritten" {
+		t.Errorf("with the file: got ok = %t, %q and %v; want what was handed over", ok, got, err)
+	}
+}
+
 func TestChangedRouteResetsItsPausedTunnels(t *testing.T) {
 	for name, change := range map[string]func(*config.Passage){
 		"service":  func(p *config.Passage) { p.Service = "other" },
@@ -329,18 +407,18 @@ func TestSocketIsHandedOverWithItsSpool(t *testing.T) {
 	l := listen(t)
 	s := newSocket(testutil.Must(net.Dial("tcp", l.Addr().String())))
 	s.token = testToken
-	s.spool = []byte("\nseveral\nlines\n")
+	s.spool.tail = []byte("\nseveral\nlines\n")
 	var set handover.Set
 	testutil.NoError(t, s.handOver(&set, handover.Client, pausedEnd{Service: "db", Address: "unix:a\nb"}))
 	item := set.TakeKept()[0]
 	defer item.File.Close()
 
-	next, end, ok := inheritSocket(handover.Inherited{Data: item.Data})
-	if !ok || next.token != s.token || !bytes.Equal(next.spool, s.spool) || end.Service != "db" || end.Address != "unix:a\nb" {
-		t.Errorf("got %+v, the spool %q and ok = %t; want what was handed over", end, next.spool, ok)
+	next, end, ok := inheritSocket(handover.Inherited{Data: item.Data}, nil)
+	if !ok || next.token != s.token || !bytes.Equal(next.spool.tail, s.spool.tail) || end.Service != "db" || end.Address != "unix:a\nb" {
+		t.Errorf("got %+v, the spool %q and ok = %t; want what was handed over", end, next.spool.tail, ok)
 	}
 	for _, malformed := range []string{"", "{\n", `{"token":"short"}` + "\n"} {
-		if _, _, ok := inheritSocket(handover.Inherited{Data: []byte(malformed)}); ok {
+		if _, _, ok := inheritSocket(handover.Inherited{Data: []byte(malformed)}, nil); ok {
 			t.Errorf("%q was accepted", malformed)
 		}
 	}

@@ -35,6 +35,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	}
 
 	s.call = call
+	s.spoolDir = r.config.Spools
 	s.pausable = s.token != ""
 	call.SetPausable(s.pausable && s.canHandOver())
 	err = rt.splice(s, in, abort)
@@ -145,7 +146,7 @@ func (r *route) splice(s *socket, in grpc.ServerStream, abort func(*status.Statu
 // the client is gone, or interrupts its reader when the caller pauses. It calls reset if the caller writes on in vain.
 func (s *socket) receiveRequests(in grpc.ServerStream, received chan<- error, reset func()) {
 	err := s.receive(in, inflight.Request)
-	spooled := len(s.spool) > 0
+	spooled := !s.spool.isEmpty()
 	if err == nil && spooled { // the tunnel must not end before the backend has everything
 		err = cmp.Or(receiveMark(in, s.token), errPaused)
 		if errors.Is(err, io.EOF) {

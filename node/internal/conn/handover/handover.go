@@ -26,6 +26,7 @@ const (
 	Listener = "listener" // its data is its key; see Key
 	Client   = "client"   // the caller's end of a paused tunnel
 	Backend  = "backend"  // the provider's end
+	Spool    = "spool"    // a file with data for the paused tunnel in the previous item
 	State    = "state"    // what the node remembers besides; it has no file
 )
 
@@ -51,10 +52,22 @@ type Socket interface {
 type Set struct {
 	mu        sync.Mutex
 	listeners map[string][]net.Listener // inherited and not yet taken, by key
-	inherited []Item                    // likewise; the paused connections
+	inherited []pausedConn              // likewise
 	outcomes  Outcomes
+	unsettled int // see Unsettled
 	kept      []Item
 	unkept    int // see Unkept
+}
+
+// A pausedConn is the item of a paused connection, with the file of its item Spool, which may be nil.
+type pausedConn struct {
+	Item
+	spool *os.File
+}
+
+func (c pausedConn) close() {
+	_ = c.File.Close()
+	_ = c.spool.Close() // a nil file is only an error
 }
 
 // InheritListener adds a listener of the previous program.
@@ -67,12 +80,20 @@ func (s *Set) InheritListener(key string, l net.Listener) {
 	s.listeners[key] = append(s.listeners[key], l)
 }
 
-// InheritConn adds a paused connection of the previous program.
+// InheritConn adds an item Client, Backend or Spool of the previous program. They must be added in their order.
 func (s *Set) InheritConn(item Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inherited = append(s.inherited, item)
-	s.outcomes.Paused++
+	switch last := len(s.inherited) - 1; {
+	case item.Name != Spool:
+		s.inherited = append(s.inherited, pausedConn{Item: item})
+		s.outcomes.Paused++
+		s.unsettled++
+	case last >= 0:
+		s.inherited[last].spool = item.File
+	default:
+		_ = item.File.Close()
+	}
 }
 
 // TakeListener returns an inherited listener, or nil.
@@ -89,51 +110,83 @@ func (s *Set) TakeListener(key string) net.Listener {
 
 // An Inherited is a paused connection of the previous program.
 type Inherited struct {
-	Conn net.Conn
-	Data []byte
+	Conn  net.Conn
+	Data  []byte
+	Spool *os.File // may be nil
 
-	// Settle records whether the connection has continued or was closed. Only its first call counts.
-	Settle func(continued bool)
+	// Settle records what has become of the connection. Only its first call counts.
+	Settle func(Outcome)
 }
+
+// An Outcome is what a program has done with an inherited connection.
+type Outcome int
+
+// The outcomes.
+const (
+	Continued Outcome = iota
+	Reset
+	PassedOn // to the next program, while it was still paused
+)
 
 // TakeConns passes each inherited connection with the given name to adopt. It closes those for which adopt returns false.
 func (s *Set) TakeConns(name string, adopt func(Inherited) bool) {
 	s.mu.Lock()
-	hasName := func(item Item) bool { return item.Name == name }
-	items := slices.Clone(s.inherited)
+	hasName := func(c pausedConn) bool { return c.Name == name }
+	all := slices.Clone(s.inherited)
 	s.inherited = slices.DeleteFunc(s.inherited, hasName)
 	s.mu.Unlock()
 
-	for _, item := range items {
-		if !hasName(item) {
+	for _, c := range all {
+		if !hasName(c) {
 			continue
 		}
 		settle := s.settler()
-		conn, err := net.FileConn(item.File)
-		_ = item.File.Close() // conn is a duplicate
+		conn, err := net.FileConn(c.File)
 		if err != nil {
-			settle(false)
-		} else if !adopt(Inherited{Conn: conn, Data: item.Data, Settle: settle}) {
+			c.close()
+			settle(Reset)
+			continue
+		}
+
+		_ = c.File.Close() // conn is a duplicate
+		if !adopt(Inherited{Conn: conn, Data: c.Data, Spool: c.spool, Settle: settle}) {
 			_ = conn.Close()
-			settle(false)
+			c.close()
+			settle(Reset)
 		}
 	}
 }
 
-func (s *Set) settler() func(continued bool) {
+func (s *Set) settler() func(Outcome) {
 	settled := false
-	return func(continued bool) {
+	return func(outcome Outcome) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if settled {
-			return
-		}
-		settled = true
-		s.outcomes.Paused--
-		if !continued {
-			s.outcomes.Reset++
+		if !settled {
+			settled = true
+			s.settle(outcome)
 		}
 	}
+}
+
+// settle counts the outcome of one connection. The caller holds the lock.
+func (s *Set) settle(outcome Outcome) {
+	s.unsettled--
+	switch outcome {
+	case Continued:
+		s.outcomes.Paused--
+	case Reset:
+		s.outcomes.Paused--
+		s.outcomes.Reset++
+	case PassedOn: // the next restart reports its fate
+	}
+}
+
+// Unsettled returns the number of inherited connections that this program may yet continue.
+func (s *Set) Unsettled() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unsettled
 }
 
 // Outcomes counts the inherited connections that have not continued.
@@ -158,9 +211,10 @@ func (s *Set) CloseUnused() {
 			_ = l.Close()
 		}
 	}
-	Close(s.inherited)
-	s.outcomes.Paused -= len(s.inherited)
-	s.outcomes.Reset += len(s.inherited)
+	for _, c := range s.inherited {
+		c.close()
+		s.settle(Reset)
+	}
 	s.listeners = nil
 	s.inherited = nil
 }
@@ -169,17 +223,18 @@ func (s *Set) CloseUnused() {
 // If that fails, l is left as it is, and the next program binds the address again.
 func (s *Set) KeepListener(key string, l net.Listener) {
 	if socket, ok := l.(Socket); ok {
-		_ = s.keep(Listener, socket, []byte(key))
+		_ = s.keep(Listener, socket, []byte(key), nil)
 	}
 }
 
-// KeepConn is like KeepListener for a paused connection.
-func (s *Set) KeepConn(name string, conn net.Conn, data []byte) error {
+// KeepConn is like KeepListener for a paused connection. It takes over spool, which may be nil.
+func (s *Set) KeepConn(name string, conn net.Conn, data []byte, spool *os.File) error {
 	err := errors.ErrUnsupported
 	if socket, ok := conn.(Socket); ok {
-		err = s.keep(name, socket, data)
+		err = s.keep(name, socket, data, spool)
 	}
 	if err != nil {
+		_ = spool.Close()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.unkept++
@@ -194,7 +249,7 @@ func (s *Set) Unkept() int {
 	return s.unkept
 }
 
-func (s *Set) keep(name string, socket Socket, data []byte) error {
+func (s *Set) keep(name string, socket Socket, data []byte, spool *os.File) error {
 	file, err := socket.File()
 	if err != nil {
 		return err
@@ -204,6 +259,9 @@ func (s *Set) keep(name string, socket Socket, data []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.kept = append(s.kept, Item{Name: name, File: file, Data: data})
+	if spool != nil {
+		s.kept = append(s.kept, Item{Name: Spool, File: spool})
+	}
 	return nil
 }
 
@@ -212,7 +270,7 @@ func (s *Set) KeptConns() (count int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, item := range s.kept {
-		if item.Name != Listener {
+		if item.Name == Client || item.Name == Backend {
 			count++
 		}
 	}

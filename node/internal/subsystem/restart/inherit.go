@@ -52,7 +52,7 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 			}
 		case handover.State:
 			_ = json.Unmarshal(item.Data, &in.state) // without it, the node finds its paths again
-		case handover.Client, handover.Backend:
+		case handover.Client, handover.Backend, handover.Spool:
 			in.Sockets.InheritConn(item)
 		default: // from a later release
 			_ = item.File.Close()

@@ -246,7 +246,7 @@ func (r *Restarter) Await(ctx context.Context, id string) (handover.Outcomes, er
 
 	ctx, cancel := context.WithTimeout(ctx, continueTime)
 	defer cancel()
-	for r.Sockets.Outcomes().Paused > 0 && chans.Sleep(ctx, callPoll) {
+	for r.Sockets.Unsettled() > 0 && chans.Sleep(ctx, callPoll) {
 	}
 	return r.Sockets.Outcomes(), nil
 }

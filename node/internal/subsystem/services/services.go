@@ -143,12 +143,13 @@ func New(cfg Config) *Services {
 		s.addRule(name)
 	}
 
+	spools := proxy.NewSpoolDir(s.Dir, s.Log)
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
-		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
+		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend, Spools: spools,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.listen, Network: network{s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
-		RolesCommand: s.RolesCommand, Routes: s.Routes, Handover: s.Handover, ProviderRestarts: s.providerRestarts,
+		RolesCommand: s.RolesCommand, Routes: s.Routes, Handover: s.Handover, ProviderRestarts: s.providerRestarts, Spools: spools,
 	})
 	return s
 }
