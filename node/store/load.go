@@ -179,7 +179,8 @@ func (l *Load) own() int {
 }
 
 // Commit makes all samples of the load count. After an error nothing has changed, unless the error
-// says that the change is recorded. A dry run returns what the statistics would be, without the sum.
+// says that the change is recorded. A dry run returns what the statistics would be, without the sum,
+// and so does a commit that [Samples.Interrupt] leaves for later.
 func (l *Load) Commit() (Stat, error) { return l.CommitContext(context.Background()) }
 
 // CommitContext is like [Load.Commit], but aborts the load if ctx ends while the samples are being stored.
@@ -226,11 +227,11 @@ func (l *Load) finish() (Stat, error) {
 		return Stat{}, errors.Join(err, l.s.settle(l.now))
 	}
 
-	var stat Stat
+	stat := predicted
 	err := l.s.write("load", l.now, func(t *sampleTx) error { return l.decide(t, predicted.Count) })
 	if err != nil {
 		err = errors.Join(err, l.s.settle(l.now))
-	} else if err = l.s.settleDecided(l.now); err == nil {
+	} else if err = l.s.settleDecided(l.now); err == nil && !l.s.unfinished {
 		l.s.toggleRanges(l.prefixes)
 		err = l.s.read(func(t *sampleTx) error { stat = t.stat; return nil })
 	}
@@ -352,7 +353,7 @@ func (l *Load) Abort() error {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.s.loading = false
-	if err := l.s.settle(l.now); err != nil {
+	if err := l.s.settle(l.now); err != nil && !errors.Is(err, ErrInterrupted) { // the next use finishes the rollback
 		return fmt.Errorf("abort data load: %w", inFile(err))
 	}
 	return nil

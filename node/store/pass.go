@@ -28,14 +28,8 @@ type passResult struct {
 // While a change holds the samples, Pass returns the previous sum without waiting, provided that
 // the change is making progress or has waited for the disk for less than maxSyncTime.
 func (s *Samples) Pass() (sum signature.Sum, err error) {
-	for !s.mu.TryLock() {
-		last := s.last.Load()
-		steps := s.steps.Load()
-		if last != nil && (last.steps != steps || s.awaitsDisk()) {
-			s.last.Store(&passResult{steps, last.sum})
-			return last.sum, nil
-		}
-		time.Sleep(lockPoll)
+	if previous, busy := s.lockForPass(); busy {
+		return previous, nil
 	}
 	defer s.mu.Unlock()
 
@@ -62,6 +56,43 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 
 	s.last.Store(&passResult{s.steps.Load(), sum})
 	return sum, nil
+}
+
+// lockForPass locks s.mu, unless a change holds it and is making progress. It then returns the previous sum instead.
+func (s *Samples) lockForPass() (previous signature.Sum, busy bool) {
+	var resumed <-chan struct{}
+	for {
+		if s.mu.TryLock() {
+			if s.resumed {
+				return signature.Sum{}, false
+			}
+			s.resumed = true
+			resumed = s.resume()
+		}
+
+		select {
+		case <-resumed: // as it nearly always is at once
+			resumed = nil
+			continue
+		case <-time.After(lockPoll):
+		}
+
+		last := s.last.Load()
+		steps := s.steps.Load()
+		if last != nil && (last.steps != steps || s.awaitsDisk()) {
+			s.last.Store(&passResult{steps, last.sum})
+			return last.sum, true
+		}
+	}
+}
+
+// primePass gives Pass the stored sum to return while a database that has just been opened resumes a change. The caller
+// holds s.mu.
+func (s *Samples) primePass() {
+	_ = s.read(func(t *sampleTx) error { // settle meets the same error
+		s.last.Store(&passResult{s.steps.Load(), t.stat.Sum})
+		return nil
+	})
 }
 
 // awaitsDisk reports whether the holder of s.mu is waiting for a write, and has been for less than maxSyncTime.

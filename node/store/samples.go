@@ -120,6 +120,10 @@ type Samples struct {
 	corrected *signature.Sum
 
 	wroteRecent bool // this process has written keyRecent
+	unfinished  bool // Interrupt has ended a change, so the file is not fit for use until it is opened again
+
+	interrupted atomic.Bool // see Interrupt
+	resumed     bool        // Pass has called resume
 
 	configured atomic.Int64 // see SetCapacity
 
@@ -163,6 +167,9 @@ func (s *Samples) close() error {
 // database opens samples.db. If the file is missing, it creates it if create is set, and otherwise
 // returns nil.
 func (s *Samples) database(create bool) (*Dir, error) {
+	if s.unfinished {
+		return nil, ErrInterrupted
+	}
 	if s.inner != nil {
 		return s.inner, nil
 	}
@@ -206,6 +213,8 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	}
 
 	s.inner = d
+	s.primePass()
+
 	// On a full disk the samples stay readable, and the next change tries again.
 	if err := s.settle(time.Now()); err != nil && !errors.Is(err, ErrNoRoom) {
 		s.inner = nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -53,7 +54,11 @@ func (s *Samples) removing(what string, now time.Time, f func() error) (removed 
 		if err := s.settleDecided(now); err != nil {
 			return err
 		}
-		return s.read(func(t *sampleTx) error { removed -= t.stat.Count; return nil })
+		return s.read(func(t *sampleTx) error {
+			unswept, err := t.countUnswept()
+			removed -= t.stat.Count - unswept
+			return err
+		})
 	})
 	if err != nil {
 		return 0, err
@@ -95,6 +100,9 @@ func (s *Samples) inBatches(
 			}
 			return nil
 		})
+		if err == nil && from != nil {
+			err = s.nextBatch()
+		}
 		if err != nil {
 			return err
 		}
@@ -102,9 +110,10 @@ func (s *Samples) inBatches(
 	return nil
 }
 
-// settleDecided is settle for a caller that has just decided a change.
+// settleDecided is settle for a caller that has just decided a change. An interruption is no error, because the change takes
+// effect before the samples can be used again.
 func (s *Samples) settleDecided(now time.Time) error {
-	if err := s.settle(now); err != nil {
+	if err := s.settle(now); err != nil && !errors.Is(err, ErrInterrupted) {
 		return fmt.Errorf("the change is recorded but unfinished, and resumes when the disk allows: %w", err)
 	}
 	return nil
@@ -135,21 +144,43 @@ func (s *Samples) settle(now time.Time) error {
 	}
 	for done := false; !done && err == nil; {
 		err = s.write("commit load", now, func(t *sampleTx) (err error) { done, err = t.commitLoad(); return err })
+		if err == nil && !done {
+			err = s.nextBatch()
+		}
 	}
 	return err
 }
 
 // sweep deletes the samples that their origin's manifest no longer lists.
 func (s *Samples) sweep(now time.Time) error {
-	err := s.inBatches("delete samples", now, bucketLabels, func(t *sampleTx, k, v []byte) (bool, error) {
-		l, _ := parseLabel(v)
-		live, err := t.isLive(l)
-		return !live && t.holds(k), err
-	}, (*sampleTx).delete)
+	err := s.inBatches("delete samples", now, bucketLabels, (*sampleTx).isDeleted, (*sampleTx).delete)
 	if err != nil {
 		return err
 	}
 	return s.write("end of deletion", now, func(t *sampleTx) error { t.index.Sweep = false; return nil })
+}
+
+// isDeleted reports whether a record of bucketLabels belongs to a stored sample that a sweep has to delete.
+func (t *sampleTx) isDeleted(key, value []byte) (bool, error) {
+	l, _ := parseLabel(value)
+	live, err := t.isLive(l)
+	return !live && t.holds(key), err
+}
+
+// countUnswept returns how many samples an interrupted sweep has yet to delete.
+func (t *sampleTx) countUnswept() (count int, err error) {
+	if !t.index.Sweep {
+		return 0, nil
+	}
+	err = t.bucket(bucketLabels).ForEach(func(key, value []byte) error {
+		t.s.steps.Add(1)
+		deleted, err := t.isDeleted(key, value)
+		if deleted {
+			count++
+		}
+		return err
+	})
+	return count, err
 }
 
 // rollBack removes the samples of a load that was not committed.

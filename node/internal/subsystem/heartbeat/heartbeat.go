@@ -108,6 +108,9 @@ func (p *Publisher) ScanSamples() {
 
 		p.scanned.Store(nil) // catchUp must not produce heartbeats while a scan hangs, or after it has failed
 		sum, err := p.Dir.Samples().Pass()
+		if errors.Is(err, store.ErrInterrupted) { // the node is about to stop
+			return
+		}
 		p.recordScan(err)
 		if err != nil {
 			continue
