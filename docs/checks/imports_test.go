@@ -48,6 +48,7 @@ var layers = map[string]int{
 	"node/internal/base/queryname":    0,
 	"node/internal/base/sharing":      0,
 	"node/internal/base/stopwatch":    0,
+	"node/internal/base/tasks":        0,
 	"node/internal/call/callstats":    0,
 	"node/internal/call/http1":        0,
 	"node/internal/call/memberaddr":   0,

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/tokens"
@@ -26,6 +27,7 @@ var statusCodes = []struct {
 	is   error
 	code codes.Code
 }{
+	{tasks.ErrCut, codes.Aborted},
 	{ErrInvalid, codes.InvalidArgument},
 	{ErrNoNetwork, codes.FailedPrecondition},
 	{ErrHasNetwork, codes.FailedPrecondition},

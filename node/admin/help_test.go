@@ -21,6 +21,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/report"
@@ -225,7 +226,7 @@ func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
 		t.Errorf("Listen returned %q, but SocketPath returns %q", path, SocketPath(dir))
 	}
 	ring := eventlog.NewRing()
-	server := NewServer(node, ring, NewHistory(), slog.New(slog.DiscardHandler))
+	server := NewServer(node, ring, NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///admin", grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -20,7 +21,14 @@ func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_Inspe
 		return invalidf("inspect: a peer is required")
 	}
 
-	target, err := s.node.InspectionTarget(stream.Context(), pb.GetPeer())
+	if !isCommand(methodPrefix + pb.GetMethod()) {
+		return s.inspect(stream.Context(), pb, stream)
+	}
+	return runCommand(stream.Context(), s.commands, func(ctx context.Context) error { return s.inspect(ctx, pb, stream) })
+}
+
+func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
+	target, err := s.node.InspectionTarget(ctx, pb.GetPeer())
 	if err != nil {
 		return err
 	}
@@ -29,16 +37,19 @@ func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_Inspe
 		return err
 	}
 
-	err = s.node.Inspect(stream.Context(), target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
+	err = s.node.Inspect(ctx, target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
 		return stream.Send(&adminpb.InspectResponse{Data: part.Data, End: part.End})
 	})
-	if err != nil {
-		return peerStatus{err}
+	switch {
+	case err == nil:
+		return nil
+	case tasks.IsCut(ctx):
+		return tasks.ErrCut
 	}
-	return nil
+	return peerStatus{err}
 }
 
-// ReadOnly returns the part of the admin API that other members may call. The arguments are those of [NewServer].
+// ReadOnly returns the part of the admin API that other members may call. The arguments are like those of [NewServer].
 func ReadOnly(node Node, ring *Ring, past *History) report.Answerer {
 	methods := readOnlyMethods(&service{node: node, ring: ring, past: past})
 	return func(ctx context.Context, method string, request []byte, send func([]byte) error) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -58,6 +59,10 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, RequireAnswers: pb.GetMatching(),
 	})
+	if wasCut(ctx, err) { // the result would blame the members that had yet to answer
+		return nil, tasks.ErrCut
+	}
+
 	// A partial result is still a response, and its coverage shows what is missing.
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
 	expired := errors.Is(err, context.DeadlineExceeded) && len(r.Reached)+len(r.Missed) > 0

@@ -14,6 +14,7 @@ func (s *service) Restart(context.Context, *adminpb.RestartRequest) (*adminpb.Re
 	}
 	return &adminpb.RestartResponse{
 		Id: plan.ID, Program: plan.Program, Calls: count(plan.Calls), Relayed: count(plan.Relayed), TimeoutMs: millis(plan.Timeout),
+		Handlers: count(plan.Handlers), Queries: count(plan.Queries), Commands: count(plan.Commands),
 	}, nil
 }
 

@@ -13,6 +13,7 @@ func (s *service) WatchStop(_ *adminpb.WatchStopRequest, stream adminpb.Admin_Wa
 	return stream.Send(&adminpb.StopReport{
 		TimeoutMs: millis(lost.Timeout), Calls: count(lost.Calls), Unconfirmed: count(lost.Unconfirmed), Relayed: count(lost.Relayed),
 		Absent: count(lost.Absent), Paused: count(lost.Paused),
+		Handlers: count(lost.Handlers), Queries: count(lost.Queries), Commands: count(lost.Commands),
 		LastCopies: count(lost.LastCopies), Unreplicated: count(lost.Unreplicated), Unshared: count(lost.Unshared),
 	})
 }

@@ -218,7 +218,7 @@ var table = []Key{
 			"accept new calls during this time, as long as local programs keep using them. Keep the timeout " +
 			"shorter than your process manager's grace period, which is 30s in the generated systemd unit and in " +
 			"Kubernetes. It also limits how long a stopping node hands over its samples, and how long " +
-			"g2g restart waits for the calls that cannot pause.",
+			"g2g restart waits for the work that cannot pause.",
 		field: func(c *Config) any { return &c.Stop.Timeout }, check: within(0, time.Hour),
 	},
 	{

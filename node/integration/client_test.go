@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -60,7 +61,7 @@ func (tn *testNode) serveAdmin() (client adminpb.AdminClient, stop func()) {
 		tn.nw.t.Fatal(err)
 	}
 	ring := eventlog.NewRing()
-	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithContextDialer(tn.host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -301,7 +302,7 @@ func newCommands(t *testing.T) *commands {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := admin.NewServer(c, eventlog.NewRing(), admin.NewHistory(), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(c, eventlog.NewRing(), admin.NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return c

@@ -8473,6 +8473,9 @@ type StopReport struct {
 	LastCopies    uint32                 `protobuf:"varint,7,opt,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // Samples that the node could not hand over, and that may have no other copy.
 	Unshared      uint32                 `protobuf:"varint,8,opt,name=unshared,proto3" json:"unshared,omitempty"`                       // Samples that it did not try to hand over, because no other running member replicates.
 	Unreplicated  uint32                 `protobuf:"varint,9,opt,name=unreplicated,proto3" json:"unreplicated,omitempty"`               // Samples that it has handed over, but that may be on only one of several running members.
+	Handlers      uint32                 `protobuf:"varint,10,opt,name=handlers,proto3" json:"handlers,omitempty"`                      // Handlers that a restart has terminated, or whose queued events it has dropped.
+	Queries       uint32                 `protobuf:"varint,11,opt,name=queries,proto3" json:"queries,omitempty"`                        // Queries of other members that a restart has ended before all of their answers had arrived.
+	Commands      uint32                 `protobuf:"varint,12,opt,name=commands,proto3" json:"commands,omitempty"`                      // Calls of this API that a restart has ended with the code ABORTED.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8570,6 +8573,27 @@ func (x *StopReport) GetUnreplicated() uint32 {
 	return 0
 }
 
+func (x *StopReport) GetHandlers() uint32 {
+	if x != nil {
+		return x.Handlers
+	}
+	return 0
+}
+
+func (x *StopReport) GetQueries() uint32 {
+	if x != nil {
+		return x.Queries
+	}
+	return 0
+}
+
+func (x *StopReport) GetCommands() uint32 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
 type RestartRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -8613,6 +8637,9 @@ type RestartResponse struct {
 	Calls         uint32                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`                          // Calls that cannot pause. The node keeps serving until they have ended.
 	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                      // Connections between other members that can use another relay. It waits for those too.
 	TimeoutMs     int64                  `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that limits that wait.
+	Handlers      uint32                 `protobuf:"varint,6,opt,name=handlers,proto3" json:"handlers,omitempty"`                    // Running handlers. The node waits for these and the next two kinds of work as well.
+	Queries       uint32                 `protobuf:"varint,7,opt,name=queries,proto3" json:"queries,omitempty"`                      // Queries of other members that the node answers or passes on.
+	Commands      uint32                 `protobuf:"varint,8,opt,name=commands,proto3" json:"commands,omitempty"`                    // Calls of this API, except for watches and sessions.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8678,6 +8705,27 @@ func (x *RestartResponse) GetRelayed() uint32 {
 func (x *RestartResponse) GetTimeoutMs() int64 {
 	if x != nil {
 		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *RestartResponse) GetHandlers() uint32 {
+	if x != nil {
+		return x.Handlers
+	}
+	return 0
+}
+
+func (x *RestartResponse) GetQueries() uint32 {
+	if x != nil {
+		return x.Queries
+	}
+	return 0
+}
+
+func (x *RestartResponse) GetCommands() uint32 {
+	if x != nil {
+		return x.Commands
 	}
 	return 0
 }
@@ -10953,7 +11001,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x12\n" +
-	"\x10WatchStopRequest\"\x8e\x02\n" +
+	"\x10WatchStopRequest\"\xe0\x02\n" +
 	"\n" +
 	"StopReport\x12\x1d\n" +
 	"\n" +
@@ -10966,15 +11014,22 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vlast_copies\x18\a \x01(\rR\n" +
 	"lastCopies\x12\x1a\n" +
 	"\bunshared\x18\b \x01(\rR\bunshared\x12\"\n" +
-	"\funreplicated\x18\t \x01(\rR\funreplicated\"\x10\n" +
-	"\x0eRestartRequest\"\x8a\x01\n" +
+	"\funreplicated\x18\t \x01(\rR\funreplicated\x12\x1a\n" +
+	"\bhandlers\x18\n" +
+	" \x01(\rR\bhandlers\x12\x18\n" +
+	"\aqueries\x18\v \x01(\rR\aqueries\x12\x1a\n" +
+	"\bcommands\x18\f \x01(\rR\bcommands\"\x10\n" +
+	"\x0eRestartRequest\"\xdc\x01\n" +
 	"\x0fRestartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\x12\x14\n" +
 	"\x05calls\x18\x03 \x01(\rR\x05calls\x12\x18\n" +
 	"\arelayed\x18\x04 \x01(\rR\arelayed\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\"%\n" +
+	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\x12\x1a\n" +
+	"\bhandlers\x18\x06 \x01(\rR\bhandlers\x12\x18\n" +
+	"\aqueries\x18\a \x01(\rR\aqueries\x12\x1a\n" +
+	"\bcommands\x18\b \x01(\rR\bcommands\"%\n" +
 	"\x13AwaitRestartRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"H\n" +
 	"\x14AwaitRestartResponse\x12\x18\n" +

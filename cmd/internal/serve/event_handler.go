@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
@@ -59,6 +60,8 @@ type handlers struct {
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
 	programs   sync.RWMutex  // held for reading by each running program
+	workers    atomic.Int32  // the goroutines that run the jobs of a queue, which a reload may have removed
+	cut        atomic.Int32  // the runs that ctx has ended
 	querySlots chan struct{} // one value for each running query handler
 	state      handlerState
 	reloaded   chan struct{} // notifies dispatch that the entries have changed
@@ -69,6 +72,9 @@ type handlers struct {
 	journal     roster.Journal
 	tracker     *roster.Tracker // nil until the members are read for an entry
 	restoring   bool            // broadcasts wait until the senders of the saved ones have been checked
+
+	// These kinds of jobs wait for the next program.
+	defersBroadcasts, defersMemberEvents bool
 
 	// Only the dispatch goroutine uses these.
 	members    []roster.Member          // the result of the latest readMembers
@@ -144,20 +150,6 @@ func (h *handlers) suspend() {
 	for range maxQueryHandlers {
 		h.querySlots <- struct{}{}
 	}
-}
-
-// terminatePrograms is the part of stop that does not need the node to have stopped. Events are still queued afterward.
-func (h *handlers) terminatePrograms() {
-	h.cancel()
-	h.programs.Lock()
-	h.programs.Unlock() //nolint:gocritic,staticcheck // the lock only waits for the readers
-}
-
-// runProgram runs p to its end, and makes terminatePrograms wait for it.
-func (h *handlers) runProgram(ctx context.Context, p *program) error {
-	h.programs.RLock()
-	defer h.programs.RUnlock()
-	return h.execute(ctx, p)
 }
 
 // dispatch fills the queues until events is closed. A member event is only a signal to read the

@@ -82,6 +82,9 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 		}
 		return nil, errors.New(text)
 	}
+	if h.ctx.Err() != nil {
+		return nil, errors.New("the handler was terminated because its node is stopping or restarting")
+	}
 	return nil, errors.New("the handler did not respond") // the cause is only for this node's operator
 }
 

@@ -125,7 +125,11 @@ func (h *handlers) queues() []*queue {
 func (h *handlers) wake(q *queue) {
 	if !q.working {
 		q.working = true
-		h.tasks.Go(func() { h.work(q) })
+		h.workers.Add(1)
+		h.tasks.Go(func() {
+			defer h.workers.Add(-1)
+			h.work(q)
+		})
 	}
 }
 
@@ -136,7 +140,7 @@ func (h *handlers) nextBatch(q *queue) (batch []*job) {
 	defer h.mu.Unlock()
 	roleBytes := 0
 	for _, j := range q.jobs {
-		if h.restoring && j.isBroadcast() {
+		if h.mustWait(j) {
 			continue
 		}
 		full := len(batch) == maxQueued || roleBytes > maxBatchRoles
@@ -152,6 +156,14 @@ func (h *handlers) nextBatch(q *queue) (batch []*job) {
 	}
 	q.working = batch != nil
 	return batch
+}
+
+// mustWait reports whether a job cannot start yet, so that later ones overtake it. The caller holds h.mu.
+func (h *handlers) mustWait(j *job) bool {
+	if j.isBroadcast() {
+		return h.restoring || h.defersBroadcasts
+	}
+	return j.entry == nil && h.defersMemberEvents
 }
 
 func (h *handlers) remove(q *queue, batch ...*job) {

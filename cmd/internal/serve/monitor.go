@@ -26,10 +26,17 @@ const (
 	monitorIdle    = 2 * time.Minute
 )
 
+// A restart waits for the last probes for at most lastProbeTime, because any client can hold a connection open.
+const (
+	lastProbeTime = time.Second
+	lastProbePoll = 10 * time.Millisecond
+)
+
 // A monitored is the monitoring port. Until the node exists, the process is healthy but not ready, so that it is not
 // killed while it waits for its token.
 type monitored struct {
 	current atomic.Pointer[endpoints]
+	conns   connLimiter
 
 	// Set by open, unless the address is empty.
 	address  string
@@ -40,7 +47,7 @@ type monitored struct {
 // The endpoints serve requests until they are replaced.
 type endpoints struct {
 	handler http.Handler
-	ctx     context.Context //nolint:containedctx // ends when they are replaced
+	ctx     context.Context //nolint:containedctx // ends when they are replaced, or the node restarts
 	cancel  context.CancelFunc
 }
 
@@ -69,9 +76,9 @@ func (m *monitored) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e.handler.ServeHTTP(w, r.WithContext(ctx))
 }
 
-// open serves metrics and health checks at address, unless that is empty, until end is called. It uses the
-// inherited listener, unless that is nil.
-func (m *monitored) open(address string, inherited net.Listener, log *slog.Logger) (end func(), err error) {
+// open serves metrics and health checks at address, unless that is empty, until end is called. Unless the inherited listener
+// is nil, it serves that once ready is closed, so that a probe does not mistake a restart for a node that is starting.
+func (m *monitored) open(address string, inherited net.Listener, ready <-chan struct{}, log *slog.Logger) (end func(), err error) {
 	if address == "" {
 		return func() {}, nil
 	}
@@ -86,12 +93,27 @@ func (m *monitored) open(address string, inherited net.Listener, log *slog.Logge
 	m.listener = l
 	m.watch(nil)
 	m.serving = m.server(log)
-	go func() { _ = m.serving.Serve(l) }() // until end
 	log.Info("metrics and health checks are served", "address", l.Addr().String())
-	return func() { _ = m.serving.Close() }, nil
+
+	ended := make(chan struct{})
+	go func() {
+		if inherited != nil {
+			select {
+			case <-ready:
+			case <-ended:
+			}
+		}
+		_ = m.serving.Serve(l) // until end
+	}()
+	return func() {
+		_ = m.serving.Close()
+		_ = l.Close() // in case it is not served yet
+		close(ended)
+	}, nil
 }
 
-// handOver keeps the port for the next program, so that a probe waits instead of finding the node stopped.
+// handOver keeps the port for the next program, so that a probe waits instead of finding the node stopped. It
+// first answers the probes that have been accepted.
 func (m *monitored) handOver() []host.Item {
 	l, ok := m.listener.(*net.TCPListener)
 	if !ok {
@@ -102,7 +124,14 @@ func (m *monitored) handOver() []host.Item {
 		return nil
 	}
 	_ = l.Close()
+
+	// Shutdown would drop a connection whose request has not arrived yet.
 	m.serving.SetKeepAlivesEnabled(false)
+	m.current.Load().cancel()
+	for deadline := time.Now().Add(lastProbeTime); m.conns.open() > 0 && time.Now().Before(deadline); {
+		time.Sleep(lastProbePoll)
+	}
+	_ = m.serving.Close()
 	return []host.Item{{Name: monitorItem, File: file, Data: []byte(m.address)}}
 }
 
@@ -120,9 +149,10 @@ func listenMonitor(address string, log *slog.Logger) (net.Listener, error) {
 
 // server returns the HTTP server of the monitoring port.
 func (m *monitored) server(log *slog.Logger) *http.Server {
+	m.conns.conns = map[net.Conn]bool{}
 	server := &http.Server{
 		Handler: m, Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: (&connLimiter{conns: map[net.Conn]bool{}}).changed,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: m.conns.changed,
 	}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
@@ -134,6 +164,13 @@ func (m *monitored) server(log *slog.Logger) *http.Server {
 type connLimiter struct {
 	mu    sync.Mutex
 	conns map[net.Conn]bool
+}
+
+// open returns the number of open connections.
+func (l *connLimiter) open() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.conns)
 }
 
 // changed is the ConnState hook of an [http.Server].

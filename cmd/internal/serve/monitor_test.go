@@ -62,7 +62,7 @@ func TestIdleConnectionsDoNotBlockHealthChecks(t *testing.T) {
 // A health watch that began before the node existed would report NOT_SERVING forever, so it ends, and its client asks again.
 func TestHealthWatchEndsWhenTheNodeAppears(t *testing.T) {
 	port := new(monitored)
-	end, err := port.open("127.0.0.1:0", nil, slog.New(slog.DiscardHandler))
+	end, err := port.open("127.0.0.1:0", nil, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -195,9 +195,20 @@ func (r *restarter) CheckRestart(ctx context.Context) (id, path string, err erro
 	return p.next.ID, p.path, nil
 }
 
-// BeginRestart stops the handlers, which can take seconds, while the node still serves. It then keeps the monitoring port.
+// DeferBroadcasts leaves the queued broadcasts to the next program.
+func (r *restarter) DeferBroadcasts() { r.handlers.deferBroadcasts() }
+
+// DeferMemberEvents leaves the changes of members to the next program.
+func (r *restarter) DeferMemberEvents() { r.handlers.deferMemberEvents() }
+
+// RunningHandlers counts the running handlers.
+func (r *restarter) RunningHandlers() (events, queries int) { return r.handlers.running() }
+
+// StopHandlers terminates the handlers, and returns how many it has cut.
+func (r *restarter) StopHandlers() (cut int) { return r.handlers.terminate() }
+
+// BeginRestart keeps the monitoring port.
 func (r *restarter) BeginRestart() {
-	r.handlers.terminatePrograms()
 	kept := r.monitor.handOver()
 
 	r.process.mu.Lock()
@@ -205,8 +216,8 @@ func (r *restarter) BeginRestart() {
 	r.process.next.items = kept
 }
 
-// stopHandlers stops the handlers, if the start has come that far. A node that restarts does not tell them that it has left.
-func (r *restarter) stopHandlers() {
+// closeHandlers stops the handlers, if the start has come that far. A node that restarts does not tell them that it has left.
+func (r *restarter) closeHandlers() {
 	switch {
 	case r.handlers == nil:
 	case r.process.handedOver() != nil:

@@ -196,7 +196,7 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	}
 
 	monitorAddress := loaded.Config.Monitor.Listen
-	endMonitor, err := reload.monitor.open(monitorAddress, p.takeMonitor(monitorAddress), log.Logger)
+	endMonitor, err := reload.monitor.open(monitorAddress, p.takeMonitor(monitorAddress), p.ready, log.Logger)
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 		},
 	})
 	endStandBy()
-	defer reload.stopHandlers()
+	defer reload.closeHandlers()
 	if errors.Is(err, node.ErrStopped) {
 		return nil // g2g leave stopped the node before it was a member
 	}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,7 +35,10 @@ type restartView struct {
 	Release         string `json:"release"`
 	Kept            int    `json:"kept"`   // TCP connections that have paused and continued
 	Paused          int    `json:"paused"` // those that still wait for the other node
-	Cut             int    `json:"cut"`    // calls and connections
+	Cut             int    `json:"cut"`    // connections, calls, handlers, queries and commands
+
+	// Pending says that the restart follows the handler that has run the command. Release is then empty, and the counts are 0.
+	Pending bool `json:"pending"`
 }
 
 // NewRestartCommand returns the restart command.
@@ -46,12 +51,14 @@ again. The process keeps its ID, flags and environment. Its ports stay open, its
 pause and continue, and peers see no change.
 
 The new binary first checks the configuration and any new ports. If that fails, the old program
-keeps running. The node then waits up to stop.timeout for the calls that cannot pause, such as gRPC
-calls and the sessions of "g2g connect" on this machine. If it has to cut any, the command warns with
-their number, and still exits with status 0.
+keeps running. The node then serves for up to stop.timeout, until the work that cannot pause has
+ended: gRPC calls, handlers, queries, other commands such as "g2g data load", and the sessions of
+"g2g connect" on this machine. If it has to cut any, the command warns with their number, and still
+exits with status 0.
 
 Exit status 0 means that the new program is running and ready. Once the check has passed, the
-restart continues even if this command is interrupted.
+restart continues even if this command is interrupted. In a handler of the same node, the command
+returns right after the check, and the restart follows when the handler has ended.
 
 On Windows, and for a node that is embedded in a program, stop the node and start it again instead.`,
 		Example: "  g2g restart\n  g2g restart -o json | jq .cut",
@@ -72,18 +79,27 @@ On Windows, and for a node that is embedded in a program, stop the node and star
 			return err
 		}
 
-		a.Note("the node has restarted")
-		connections := fmt.Sprintf("%d kept, %d cut", view.Kept, view.Cut)
-		if view.Paused > 0 {
-			connections += fmt.Sprintf(", %d still paused", view.Paused)
+		if view.Pending {
+			a.Note("the new program has passed its check, and the node restarts when this handler has ended")
+		} else {
+			a.Note("the node has restarted")
 		}
-		return cli.WriteObject(a.Out, f.Value, view, view.Release, []cli.Field{
-			{Label: "program", Value: view.Program},
-			{Label: "release", Value: view.Release + " (was " + view.PreviousRelease + ")"},
-			{Label: "connections", Value: connections},
-		})
+		return cli.WriteObject(a.Out, f.Value, view, view.Release, view.fields())
 	}
 	return c
+}
+
+func (v restartView) fields() []cli.Field {
+	program := cli.Field{Label: "program", Value: v.Program}
+	if v.Pending {
+		return []cli.Field{program}
+	}
+
+	work := fmt.Sprintf("%d kept, %d cut", v.Kept, v.Cut)
+	if v.Paused > 0 {
+		work += fmt.Sprintf(", %d still paused", v.Paused)
+	}
+	return []cli.Field{program, {Label: "release", Value: v.Release + " (was " + v.PreviousRelease + ")"}, {Label: "in progress", Value: work}}
 }
 
 // restart restarts the node, waits until it is ready, and warns of what it has lost.
@@ -103,13 +119,13 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 		return restartView{}, refusal(err)
 	}
 
+	// The node waits for its handlers, so a handler must not wait for the node.
+	if plan.GetHandlers() > 0 && runsInHandler(a, node.Dir) {
+		return restartView{Program: plan.GetProgram(), PreviousRelease: previous, Pending: true}, nil
+	}
+
 	timeout := time.Duration(plan.GetTimeoutMs()) * time.Millisecond
-	if n := int(plan.GetCalls()); n > 0 {
-		a.Note("waiting up to %s for %s that cannot pause", timeout, cli.Count(n, "call"))
-	}
-	if n := int(plan.GetRelayed()); n > 0 {
-		a.Note("waiting up to %s for %s to use another relay", timeout, cli.Count(n, "relayed connection"))
-	}
+	noteAwaited(a, plan, timeout)
 	defer time.AfterFunc(timeout+startTimeout, cancel).Stop()
 	report, err := stop.Recv()
 	if err != nil {
@@ -123,10 +139,55 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	}
 	outcome.warn(a)
 	warnOfLostTags(a, tags, outcome.tags)
+	cut := report.GetCalls() + report.GetAbsent() + report.GetHandlers() + report.GetQueries() + report.GetCommands()
 	return restartView{
 		Program: plan.GetProgram(), PreviousRelease: previous, Release: outcome.release, Paused: outcome.paused,
-		Kept: int(report.GetPaused()) - outcome.dropped - outcome.paused, Cut: int(report.GetCalls()+report.GetAbsent()) + outcome.dropped,
+		Kept: int(report.GetPaused()) - outcome.dropped - outcome.paused, Cut: int(cut) + outcome.dropped,
 	}, nil
+}
+
+// runsInHandler reports whether this process has the environment of a handler of the node in dir.
+func runsInHandler(a *cli.App, dir string) bool {
+	// SameFile is false after an error.
+	handlersDir, _ := os.Stat(a.Getenv("G2G_DIR"))
+	nodesDir, _ := os.Stat(dir)
+	return a.Getenv("G2G_EVENT") != "" && os.SameFile(handlersDir, nodesDir)
+}
+
+// noteAwaited says what the node waits for before it restarts.
+func noteAwaited(a *cli.App, plan *adminpb.RestartResponse, timeout time.Duration) {
+	if n := int(plan.GetCalls()); n > 0 {
+		a.Note("waiting up to %s for %s that cannot pause", timeout, cli.Count(n, "call"))
+	}
+	if work := describeWork(plan); work != "" {
+		a.Note("waiting up to %s for %s", timeout, work)
+	}
+	if n := int(plan.GetRelayed()); n > 0 {
+		a.Note("waiting up to %s for %s to use another relay", timeout, cli.Count(n, "relayed connection"))
+	}
+}
+
+// workCounts counts the work of a node other than calls.
+type workCounts interface {
+	GetHandlers() uint32
+	GetQueries() uint32
+	GetCommands() uint32
+}
+
+// describeWork returns a text such as "1 handler, 2 commands", which is empty if there is no work.
+func describeWork(w workCounts) string {
+	var kinds []string
+	add := func(n uint32, one, several string) {
+		if n == 1 {
+			kinds = append(kinds, "1 "+one)
+		} else if n > 1 {
+			kinds = append(kinds, fmt.Sprint(n, " ", several))
+		}
+	}
+	add(w.GetHandlers(), "handler", "handlers")
+	add(w.GetQueries(), "query", "queries")
+	add(w.GetCommands(), "command", "commands")
+	return strings.Join(kinds, ", ")
 }
 
 // A restartOutcome is what the new program reports.
@@ -154,6 +215,10 @@ func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport) {
 		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
 		a.Hint("gRPC calls and this node's g2g connect must end within stop.timeout; " +
 			"other TCP connections need the other node to respond")
+	}
+	if work := describeWork(r); work != "" {
+		a.Warn("the node cut the work that had not ended in time: %s", work)
+		a.Hint("to let such work finish, raise stop.timeout")
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))

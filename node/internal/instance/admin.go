@@ -8,8 +8,6 @@ import (
 	"net"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
@@ -21,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
@@ -44,13 +43,20 @@ func (n *Instance) openAdmin() (net.Listener, error) {
 
 // serveAdmin starts the server of the admin socket, if there is one. Until then, commands wait in the socket's backlog,
 // because a node that has not loaded its membership would tell them that it has none.
-func (n *Instance) serveAdmin(listener net.Listener) *grpc.Server {
+func (n *Instance) serveAdmin(listener net.Listener) {
 	if listener == nil {
-		return nil
+		return
 	}
-	s := admin.NewServer(adminBackend{n}, n.Events.Ring, n.history, n.Log)
-	n.ports.Serve("admin", s, listener)
-	return s
+	n.adminServer = admin.NewServer(adminBackend{n}, n.Events.Ring, n.history, &n.commands, n.Log)
+	n.ports.Serve("admin", n.adminServer, listener)
+}
+
+// deferCommands leaves further commands to the next program. They wait in the backlog of the admin socket, and a client that
+// is connected already connects again for its next call.
+func (n *Instance) deferCommands() {
+	n.ports.HandOverAdmin()
+	time.Sleep(restart.AcceptedTime)
+	go n.adminServer.GracefulStop() // which returns only after the watches have ended
 }
 
 // adminBackend implements [admin.Node].

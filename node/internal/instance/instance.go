@@ -13,9 +13,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
@@ -58,6 +61,9 @@ type Instance struct {
 	adminPath atomic.Pointer[string] // set once the admin socket is open
 	monitored atomic.Bool            // see MarkMonitored
 	losses    inflight.Losses        // set before Life.Stopped is reached
+
+	adminServer *grpc.Server // nil without an admin socket; set before it serves a command
+	commands    tasks.Set    // its running calls
 
 	// What the subsystems share.
 	Dir     *store.Dir

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
@@ -59,11 +57,10 @@ func (n *Instance) serveUntilStopped() error {
 	}
 	n.opt.inherited.Sockets.CloseUnused()
 
-	var adminServer *grpc.Server
 	switch {
 	case err == nil:
 		n.Life.MarkReady()
-		adminServer = n.serveAdmin(adminSocket)
+		n.serveAdmin(adminSocket)
 		n.Loop.Run()
 	case adminSocket != nil:
 		_ = adminSocket.Close()
@@ -80,12 +77,13 @@ func (n *Instance) serveUntilStopped() error {
 	})
 	flushErr := n.Loop.FinalFlush()
 	n.Life.MarkStopped()
-	n.shutdown(adminServer)
+	n.shutdown()
 	return errors.Join(cmp.Or(err, n.Loop.Err()), drainErr, flushErr)
 }
 
 // shutdown closes the subsystems, the connections to peers and the event log, and finally the admin socket.
-func (n *Instance) shutdown(adminServer *grpc.Server) {
+func (n *Instance) shutdown() {
+	n.Dir.Samples().Interrupt() // first, so that the command that waits for a change still gets its result
 	n.Services.Close()
 	n.Relays.Close()
 	if m := n.Self.Member(); m != nil {
@@ -95,8 +93,8 @@ func (n *Instance) shutdown(adminServer *grpc.Server) {
 	n.Events.Trail.Close()
 	n.Events.Ring.Close() // ends the event streams
 	n.Life.AwaitHolds()   // before the admin socket closes, because g2g leave takes that as the end
-	if adminServer != nil {
-		ports.Close(adminServer)
+	if n.adminServer != nil {
+		ports.Close(n.adminServer)
 	}
 }
 

@@ -81,7 +81,7 @@ func (n *Instance) drain() error {
 func (n *Instance) pause() {
 	calls, sockets := n.Services.Calls, n.opt.inherited.Sockets
 	abandonedBefore, shedBefore := calls.Abandoned(), calls.ShedCount()
-	lost := inflight.Losses{Timeout: n.Settings().Stop.Timeout}
+	lost := n.restarter.Losses()
 
 	n.Relays.HoldCallers()
 	n.ports.HandOver()

@@ -136,6 +136,7 @@ func (n *Instance) newRestarter() *restart.Restarter {
 	return restart.New(restart.Config{
 		Program: n.opt.Program, Sockets: n.opt.inherited.Sockets, ID: n.Self.ID(), Dir: n.Dir, Loop: n.Loop, Life: n.Life,
 		Calls: n.Services.Calls, Log: n.Log, Settings: n.Settings,
+		Queries: &n.Queries.Engine.Served, DeferQueries: n.Queries.Engine.Defer, Commands: &n.commands, DeferCommands: n.deferCommands,
 		CatchingUp: n.Self.CatchingUp, Withdraw: n.Services.Withdraw, MovableRelayed: n.Relays.Movable, DrainRelay: n.Relays.Drain,
 		SinceRead: func(peer pki.ID) time.Duration { return n.Self.Member().Registry.SinceRead(peer) }, // only a member has peers
 	})

@@ -118,6 +118,9 @@ type Losses struct {
 	Absent       int           // calls that were waiting for their callers, and ended before the timeout
 	Relayed      int           // connections between other members, which may have carried calls
 	Paused       int           // connections that are not lost, because a restart has kept them
+	Handlers     int           // this and the next two are counted only in a restart
+	Queries      int           // of other members
+	Commands     int           // of the admin API
 	LastCopies   int           // samples that may have no copy on a running member
 	Unreplicated int           // samples that may be on only one of several running members
 	Unshared     int           // samples that stay, because no other running member replicates

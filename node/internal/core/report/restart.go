@@ -6,7 +6,11 @@ import "time"
 type Restart struct {
 	ID      string
 	Program string        // the path of the next program
-	Calls   int           // that cannot pause, and for which the node waits first
-	Relayed int           // connections between other members, for which it waits too
-	Timeout time.Duration // limits that wait
+	Timeout time.Duration // limits the wait for the work in progress, which the other fields count
+
+	Calls    int // that cannot pause
+	Relayed  int // connections between other members
+	Handlers int
+	Queries  int // of other members
+	Commands int // of the admin API
 }

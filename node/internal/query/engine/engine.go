@@ -24,6 +24,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -64,7 +65,11 @@ type Engine struct {
 	cfg    Config
 	panics *panics.Recoverer
 
+	// Served holds the running queries of other members. Lookups are left out, because their senders repeat them.
+	Served tasks.Set
+
 	mu       sync.Mutex
+	deferred bool // see Defer
 	handlers map[string]Handler
 	seen     *seen
 	all      load            // of all queries
@@ -205,6 +210,9 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 		return Response{}, accepted(true)
 	}
 	defer w.end()
+	if w.served != nil {
+		defer func() { w.served.End(tasks.IsCut(w.ctx)) }()
+	}
 	if err := accepted(false); err != nil {
 		return Response{}, err
 	}
@@ -216,6 +224,14 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 		context.AfterFunc(ctx, w.free)
 	}
 	return w.response(), nil
+}
+
+// Defer answers further queries of other members with [fanout.ErrBusy], because the node is about to restart. Their senders
+// retry within their budgets, and so reach the next program.
+func (e *Engine) Defer() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.deferred = true
 }
 
 // overload returns ErrBusy if the result is partial because of overload. Waited says whether the query had to wait for

@@ -35,7 +35,9 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	}
 	local := from == e.cfg.ID
 	peerAtLimit := !local && e.by[from].running >= MaxRunningPeer
-	if e.all.running >= MaxRunning || peerAtLimit {
+	served := !local && !isLookup(r.Name)
+	deferred := served && e.deferred
+	if e.all.running >= MaxRunning || peerAtLimit || deferred {
 		return nil, fanout.ErrBusy
 	}
 
@@ -46,6 +48,9 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, fanout.Refusal(t.refusal) }
 	}
 
+	if served {
+		ctx, w.served = e.Served.Begin(ctx)
+	}
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
 	w.parts.Store(1) // for run; answer adds one for the handler
 	w.req.hold = w.hold

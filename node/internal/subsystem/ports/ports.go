@@ -118,7 +118,15 @@ func (s *Ports) open(key string, listen func() (net.Listener, error)) (l net.Lis
 	return l, nil
 }
 
-// HandOver keeps the ports and the admin socket for the next program. The servers accept no more connections.
+// HandOverAdmin keeps the admin socket for the next program. Its server accepts no more connections.
+func (s *Ports) HandOverAdmin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Handover.KeepListener(handover.AdminKey, s.bound[handover.AdminKey])
+	delete(s.bound, handover.AdminKey)
+}
+
+// HandOver keeps the ports for the next program. The servers accept no more connections.
 func (s *Ports) HandOver() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

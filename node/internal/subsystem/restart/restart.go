@@ -1,5 +1,5 @@
-// Package restart prepares a node for the replacement of its program, and takes over from the previous one. It decides
-// when the node stops for a restart, and passes the open files between the node and the program around it.
+// Package restart prepares a node for the replacement of its program, and takes over from the previous one. It waits
+// for the work that cannot be handed over, counts what it cuts, and passes the open files between the node and the program around it.
 //
 // It must not replace the program, which g2g serve does, or pause a tunnel, which package proxy does. It must not import
 // another subsystem.
@@ -13,12 +13,12 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
@@ -59,7 +59,17 @@ type Program interface {
 	// CheckRestart returns the path of the next program, if that could start. The ID identifies this restart.
 	CheckRestart(ctx context.Context) (id, path string, err error)
 
-	// BeginRestart ends what the program runs beside the node, just before the node stops.
+	// DeferBroadcasts and DeferMemberEvents leave the handlers for those that have not started to the next program.
+	DeferBroadcasts()
+	DeferMemberEvents()
+
+	// RunningHandlers counts the running handlers of events, and those of queries.
+	RunningHandlers() (events, queries int)
+
+	// StopHandlers terminates the handlers, which can take seconds. It returns how many it has cut.
+	StopHandlers() (cut int)
+
+	// BeginRestart hands over what the program serves beside the node, just before the node stops.
 	BeginRestart()
 
 	// HandOver takes the files of a node that has stopped for a restart.
@@ -80,6 +90,11 @@ type Config struct {
 	Calls    *inflight.Tracker
 	Log      *slog.Logger
 	Settings func() *config.Config
+
+	// Queries holds the running queries of other members, and Commands the running calls of the admin API. The functions
+	// leave further ones to the next program.
+	Queries, Commands           *tasks.Set
+	DeferQueries, DeferCommands func()
 
 	// CatchingUp reports whether new calls have to wait, because the node has just started.
 	CatchingUp func() bool
@@ -102,7 +117,9 @@ type Restarter struct {
 	begun    atomic.Bool // the node is stopping for it
 	canceled atomic.Bool
 
-	state state // for the next program; written only in the steps of the stop, which follow each other
+	// These are written only in the steps of the restart, which follow each other.
+	cutHandlers int
+	state       state // for the next program
 }
 
 // New returns the restarter of a node.
@@ -132,9 +149,14 @@ func (r *Restarter) Restart() (report.Restart, error) {
 		return report.Restart{}, err
 	}
 
-	running := r.Calls.WatchUnpausable()
-	plan := report.Restart{ID: id, Program: path, Calls: running(), Relayed: r.MovableRelayed(ctx), Timeout: r.Settings().Stop.Timeout}
-	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls, "awaited_relayed", plan.Relayed)
+	// A broadcast's handler runs at most once, so one that starts now could only be lost.
+	r.Program.DeferBroadcasts()
+
+	plan := r.plan(ctx)
+	plan.ID = id
+	plan.Program = path
+	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls, "awaited_relayed", plan.Relayed,
+		"awaited_handlers", plan.Handlers, "awaited_queries", plan.Queries, "awaited_commands", plan.Commands)
 	go r.run(ctx, plan)
 	return plan, nil
 }
@@ -150,33 +172,13 @@ func (r *Restarter) checkDataDirectory(ctx context.Context) error {
 	return r.Dir.CheckReopen(r.ID)
 }
 
-// run keeps the node serving for as long as that saves calls, and then stops it. A request to stop, which ends ctx, wins.
+// run keeps the node serving for as long as that saves work, and then stops it. A request to stop, which ends ctx, wins.
 func (r *Restarter) run(ctx context.Context, plan report.Restart) {
 	// A stop would fail the calls that wait for the node to catch up, including the tunnels of the previous restart.
 	for r.CatchingUp() && chans.Sleep(ctx, callPoll) {
 	}
 
-	waiting, cancel := context.WithTimeout(ctx, plan.Timeout)
-	defer cancel()
-
-	var edges sync.WaitGroup
-	if plan.Relayed > 0 {
-		edges.Go(func() { r.DrainRelay(waiting) })
-	}
-	r.Withdraw(waiting)
-
-	// Long calls can begin during the wait, so it is repeated until the calls that it finds are short.
-	for {
-		began := time.Now()
-		running := r.Calls.WatchUnpausable()
-		for running() > 0 && chans.Sleep(waiting, callPoll) {
-		}
-		edges.Wait()
-		if time.Since(began) < PauseTime/2 || waiting.Err() != nil {
-			break
-		}
-	}
-	if ctx.Err() != nil {
+	if !r.finishWork(ctx, plan) {
 		return
 	}
 
