@@ -14,7 +14,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -612,9 +611,7 @@ func TestRestartsLeaveNoTrace(t *testing.T) {
 		await(t, []*site{founder, p.near}, "alive==2")
 		pid := fmt.Sprint(s.process.Process.Pid)
 		if isInit {
-			pid = childrenOf(pid)[0]
-			number, _ := strconv.Atoi(pid)
-			t.Cleanup(func() { _ = syscall.Kill(number, syscall.SIGKILL) }) // a restart makes it outlive unshare
+			pid = s.moveOutOfInit()
 		}
 		p.awaitPath()
 		ends := p.open()

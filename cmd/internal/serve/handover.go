@@ -2,8 +2,11 @@ package serve
 
 import "github.com/g2g-net/g2g/node/host"
 
-// handoverFormat is the version of a handover and of its items. It changes only if the previous one cannot be read.
-const handoverFormat = 1
+// These are the versions of a handover and of its items. A new one is needed if the previous release cannot read it.
+const (
+	plainHandoverFormat = 1 // of release 0.8, which this program only reads
+	handoverFormat      = 2 // the same contents, encrypted
+)
 
 // monitorItem is the name of the monitoring port's listener, whose data is its configured address.
 const monitorItem = "monitor"

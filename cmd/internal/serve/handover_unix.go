@@ -5,6 +5,7 @@ package serve
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,15 +16,14 @@ import (
 	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/g2g-net/g2g/node/host"
 )
 
 const canExecute = true
 
-// handoverVariable holds the descriptor of an unlinked file. Its first line is a manifest, which the data of the items
-// follows in order. The environment itself would show their secrets to every handler.
+// handoverVariable holds two descriptors, as in "7,8". The first is of an unlinked, encrypted file, whose first line is a
+// manifest, which the data of the items follows in order. The second is of a pipe that holds the key, which thus reaches
+// neither a disk nor /proc. Release 0.8 passes only the file, and does not encrypt it.
 const handoverVariable = "_G2G_HANDOVER"
 
 type manifest struct {
@@ -44,15 +44,32 @@ func inherit(environ []string) (handover, []string, error) {
 	if i < 0 {
 		return handover{}, environ, nil
 	}
-	descriptor, err := strconv.Atoi(strings.TrimPrefix(environ[i], handoverVariable+"="))
-	if err != nil {
-		return handover{}, nil, fmt.Errorf("read %s: %w", handoverVariable, err)
+
+	h, err := openHandover(strings.TrimPrefix(environ[i], handoverVariable+"="))
+	return h, slices.Delete(slices.Clone(environ), i, i+1), err
+}
+
+// openHandover reads and closes the files that a value of handoverVariable names.
+func openHandover(value string) (handover, error) {
+	var files []*os.File
+	for field := range strings.SplitSeq(value, ",") {
+		descriptor, err := strconv.Atoi(field)
+		if err != nil {
+			return handover{}, fmt.Errorf("read %s: %w", handoverVariable, err)
+		}
+		file := adopt(descriptor, "handover")
+		defer file.Close()
+		files = append(files, file)
+	}
+	if len(files) == 1 {
+		return readHandover(bufio.NewReader(files[0]))
 	}
 
-	file := adopt(descriptor, "handover")
-	defer file.Close()
-	h, err := readHandover(bufio.NewReader(file))
-	return h, slices.Delete(slices.Clone(environ), i, i+1), err
+	var key handoverKey
+	if _, err := io.ReadFull(files[1], key[:]); err != nil {
+		return handover{}, fmt.Errorf("read the key of the handover: %w", err)
+	}
+	return readHandover(bufio.NewReader(key.decrypt(files[0])))
 }
 
 func readHandover(r *bufio.Reader) (handover, error) {
@@ -85,71 +102,101 @@ func adopt(descriptor int, name string) *os.File {
 	return os.NewFile(uintptr(descriptor), name)
 }
 
-// execute replaces the program with that of the handover, unless ctx has ended. It returns only if that fails. The manifest
-// goes to the data directory dir, which is private and writable even in a sandbox.
+// execute replaces the program with that of the handover, unless ctx has ended. It returns only if that fails. The handover
+// goes to the data directory dir, which is private and writable even in a sandbox. A file in memory would count against
+// a container's limit.
 func execute(ctx context.Context, h *handover, dir string, environ []string) error {
-	file, err := os.CreateTemp(dir, ".handover-")
+	stops := watchStops()
+	defer stops.close()
+
+	var key handoverKey
+	rand.Read(key[:])
+	file, err := storeHandover(h, key, dir)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if err := os.Remove(file.Name()); err != nil {
-		return err
-	}
-
-	descriptors, err := writeHandover(file, h)
+	keyPipe, err := pipeOf(key[:])
 	if err != nil {
 		return err
 	}
-	own := descriptorOf(file)
-	descriptors = append(descriptors, own)
+	defer keyPipe.Close()
 
-	// No child may be started while the descriptors can be inherited.
-	syscall.ForkLock.Lock()
-	defer syscall.ForkLock.Unlock()
-	defer func() {
-		for _, d := range descriptors {
-			syscall.CloseOnExec(d)
-		}
-	}()
-	for _, d := range descriptors {
-		if _, err := unix.FcntlInt(uintptr(d), unix.F_SETFD, 0); err != nil {
-			return err
+	next := successor{
+		path:    h.Program,
+		environ: append(slices.Clip(environ), fmt.Sprintf("%s=%d,%d", handoverVariable, descriptorOf(file), descriptorOf(keyPipe))),
+		files:   []*os.File{file, keyPipe},
+	}
+	for _, it := range h.items {
+		if it.File != nil {
+			next.files = append(next.files, it.File)
 		}
 	}
 
 	// SIGHUP would kill the new program before that can handle it. It reads its configuration afterward anyway.
 	signal.Ignore(syscall.SIGHUP)
-	if err := context.Cause(ctx); err != nil {
-		return err
+
+	// systemd accepts notifications only from the process that it has started, even if that is PID 1 of a namespace.
+	notifiesSystemd := slices.ContainsFunc(environ, func(entry string) bool { return strings.HasPrefix(entry, "NOTIFY_SOCKET=") })
+	if os.Getpid() == 1 && !notifiesSystemd {
+		return next.runAsChild(ctx, func() { clear(h.items) })
 	}
-	environ = append(slices.Clip(environ), handoverVariable+"="+strconv.Itoa(own))
-	return syscall.Exec(h.Program, os.Args, environ) //nolint:gosec // this node's own binary
+	return next.exec(ctx, stops)
 }
 
-// writeHandover writes h to file and rewinds that. It returns the descriptors of the items.
-func writeHandover(file *os.File, h *handover) (descriptors []int, err error) {
+// storeHandover returns an unlinked file in dir that holds h, encrypted with key.
+func storeHandover(h *handover, key handoverKey, dir string) (*os.File, error) {
+	file, err := os.CreateTemp(dir, ".handover-")
+	if err != nil {
+		return nil, err
+	}
+
+	err = os.Remove(file.Name())
+	if err == nil {
+		err = writeHandover(key.encrypt(file), h)
+	}
+	if err == nil {
+		_, err = file.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		_ = file.Close()
+		return nil, err
+	}
+	return file, nil
+}
+
+func writeHandover(to io.Writer, h *handover) error {
 	m := manifest{handover: *h}
 	for _, it := range h.items {
 		listed := manifestItem{Name: it.Name, Size: len(it.Data)}
 		if it.File != nil {
 			listed.Descriptor = descriptorOf(it.File)
 			listed.Path = it.File.Name()
-			descriptors = append(descriptors, listed.Descriptor)
 		}
 		m.Items = append(m.Items, listed)
 	}
 
-	w := bufio.NewWriter(file)
+	w := bufio.NewWriterSize(to, maxRecord)
 	_ = json.NewEncoder(w).Encode(m) // Flush reports any error
 	for _, it := range h.items {
 		_, _ = w.Write(it.Data)
 	}
-	if err := w.Flush(); err != nil {
+	return w.Flush()
+}
+
+// pipeOf returns a pipe from which data can be read once. The data must fit into the pipe's buffer.
+func pipeOf(data []byte) (*os.File, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
 		return nil, err
 	}
-	_, err = file.Seek(0, io.SeekStart)
-	return descriptors, err
+	defer w.Close()
+
+	if _, err := w.Write(data); err != nil {
+		_ = r.Close()
+		return nil, err
+	}
+	return r, nil
 }
 
 func descriptorOf(f *os.File) int { return int(f.Fd()) }

@@ -25,16 +25,26 @@ var (
 
 // runChild is like c.Run, but keeps reapOrphans from taking the child's exit status.
 func runChild(c *exec.Cmd) error {
+	if err := startChild(c); err != nil {
+		return err
+	}
+	return waitChild(c)
+}
+
+// startChild is the first half of runChild.
+func startChild(c *exec.Cmd) error {
 	starting.RLock()
+	defer starting.RUnlock()
 	err := c.Start()
 	if err == nil {
 		children.Store(c.Process.Pid, c)
 	}
-	starting.RUnlock()
-	if err != nil {
-		return err
-	}
-	err = c.Wait()
+	return err
+}
+
+// waitChild is the second half of runChild.
+func waitChild(c *exec.Cmd) error {
+	err := c.Wait()
 	children.CompareAndDelete(c.Process.Pid, c)
 	select {
 	case childExited <- syscall.SIGCHLD: // reapOrphan stops at a child of runChild, so it must try again now

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -63,6 +64,7 @@ func runCheck(ctx context.Context, path string, environ, held []string) error {
 	answered := err == nil && json.Unmarshal(stdout.Bytes(), &result) == nil
 	firstLine, _, _ := strings.Cut(stderr.String(), "\n")
 	rejectsFlag := c.ProcessState.ExitCode() == cli.ExitUsage && strings.Contains(firstLine, checkFlag)
+	blamesBinary := c.Process != nil || errors.Is(err, syscall.ENOEXEC)
 	switch {
 	case answered && result.Ready:
 		return nil
@@ -72,6 +74,8 @@ func runCheck(ctx context.Context, path string, environ, held []string) error {
 		return fmt.Errorf("%s did not finish its check within %s", path, checkTimeout)
 	case err == nil || rejectsFlag:
 		return fmt.Errorf("%s cannot take over a running node, because it is too old or not g2g; to use it, stop the node and start it again", path)
+	case !blamesBinary: // for example, the node is out of descriptors or memory
+		return fmt.Errorf("the node cannot start a process to check %s: %w", path, err)
 	}
 	return fmt.Errorf("%s does not run, and may be damaged: %s", path, strings.TrimSuffix(fmt.Sprintf("%v: %.200s", err, firstLine), ": "))
 }
@@ -92,7 +96,7 @@ func answerCheck(ctx context.Context, a *cli.App, o serveOptions) error {
 
 // checkStart returns why this program could not take over the running node, or nil.
 func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRequest) error {
-	if request.Format != handoverFormat {
+	if request.Format != handoverFormat && request.Format != plainHandoverFormat {
 		return errors.New("the new binary cannot take over from the running release; stop the node and start it again")
 	}
 
