@@ -78,7 +78,7 @@ run = ['/bin/sh', '-c', 'ulimit -Sn; env | grep HANDOVER; exec grep -E "^Sig(Blk
 		}
 	}
 	first := s.handlerProperties()
-	if !strings.HasPrefix(first, "512\n") {
+	if !strings.HasPrefix(first, "alone: 512\n") {
 		t.Fatalf("a handler: got %q, want the limit 512", first)
 	}
 

@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -47,23 +46,25 @@ type Client struct {
 // Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close. It accepts a node of any
 // release, so most commands use [Open] or [OpenDir].
 func Dial(ctx context.Context, dir string) (*Client, error) {
-	path := admin.SocketPath(dir)
 	// gRPC connects lazily, so probe the socket first to report a missing node right away.
-	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", path)
-	if err != nil {
-		return nil, noNode(ctx, dir, err)
+	if err := probeSocket(ctx, dir); err != nil {
+		return nil, err
 	}
-	_ = probe.Close()
-	conn, err := grpc.NewClient("passthrough:///admin",
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithUnaryInterceptor(timeoutInterceptor(dir)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", path)
-		}))
+	conn, err := connect(dir)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the node in %s: %w", dir, err)
 	}
 	return &Client{Conn: conn, RPC: adminpb.NewAdminClient(conn), Dir: dir}, nil
+}
+
+// probeSocket returns an error unless the admin socket of dir is open.
+func probeSocket(ctx context.Context, dir string) error {
+	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", admin.SocketPath(dir))
+	if err != nil {
+		return noNode(ctx, dir, err)
+	}
+	_ = probe.Close()
+	return nil
 }
 
 // noNode explains a failure to connect to the admin socket.
@@ -83,25 +84,6 @@ func noNode(ctx context.Context, dir string, err error) error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("%w in %s", ErrNoNode, dir),
 		Hint: cli.OrService(dir, "start the node with "+cli.ServeCommand(dir, " --dir "+cli.ShellWord(dir))), Code: cli.ExitUnreachable,
-	}
-}
-
-// timeoutInterceptor returns TimeoutError for an expired deadline, whichever side detects it.
-func timeoutInterceptor(dir string) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := call(ctx, method, request, reply, conn, opts...)
-		if err != nil && (errors.Is(ctx.Err(), context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded) {
-			return TimeoutError(dir)
-		}
-		return err
-	}
-}
-
-// TimeoutError returns the error for a running node that does not answer in time.
-func TimeoutError(dir string) error {
-	return &cli.Failure{
-		Why:  fmt.Errorf("timed out waiting for the node in %s", dir),
-		Hint: "the node may be suspended or overloaded; check its process and log, then try again", Code: cli.ExitUnreachable,
 	}
 }
 
@@ -172,7 +154,7 @@ func (c *Client) ended(err error) error {
 		return c.On.failure(cli.ExitUnreachable, errors.New("it has stopped"))
 	}
 	if err == nil || status.Code(err) == codes.Unavailable {
-		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
+		return stoppedError(c.Dir)
 	}
 	return err
 }

@@ -83,6 +83,9 @@ func (m *Member) resolve(ctx context.Context, local *Client) error {
 	case codes.NotFound:
 		return m.notFound(ctx, local)
 	}
+	if isLocalFailure(err) {
+		return err
+	}
 	return fmt.Errorf("cannot inspect %s: %w", m.argument, err)
 }
 
@@ -110,10 +113,10 @@ func (m *Member) notFound(ctx context.Context, local *Client) error {
 	return NoSuchPeer(p.Peers, m.argument)
 }
 
-// Probe returns an error unless the inspected member answers. It does nothing for the local node.
+// Probe returns an error unless the node or the inspected member answers.
 func (c *Client) Probe(ctx context.Context) error {
 	if c.On == nil {
-		return nil
+		return ping(ctx, c.RPC)
 	}
 	_, err := c.Services(ctx) // the smallest reply
 	return err

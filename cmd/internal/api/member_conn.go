@@ -91,6 +91,9 @@ func (s *memberStream) SendMsg(request any) error {
 		_, err = s.parts.Recv()
 	}
 
+	if isLocalFailure(err) {
+		return s.explain(err)
+	}
 	switch status.Code(err) {
 	case codes.OK:
 		return nil
@@ -146,6 +149,8 @@ func (s *memberStream) explain(err error) error {
 		return context.Cause(s.ctx)
 	case s.ctx.Err() != nil:
 		return s.unreachable("timed out")
+	case isLocalFailure(err):
+		return err
 	case code == codes.PermissionDenied:
 		return s.member.refusal(s.ctx, s.local, text)
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.ResourceExhausted:
@@ -166,9 +171,5 @@ func (s *memberStream) unreachable(why string) error {
 // localFailure returns an error if the local node has stopped, which ends a call with the same code as a member that cannot
 // be reached.
 func (s *memberStream) localFailure() error {
-	c, err := Dial(s.ctx, s.local.Dir)
-	if err == nil {
-		c.Close()
-	}
-	return err
+	return probeSocket(s.ctx, s.local.Dir)
 }

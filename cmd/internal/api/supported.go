@@ -44,7 +44,10 @@ func CheckSupported(ctx context.Context, dir string) error {
 		return nil // the command's own call reports it
 	}
 	defer c.Close()
-	return (&supportedConn{conn: c.Conn, dir: dir}).check(ctx)
+	if err := (&supportedConn{conn: c.Conn, dir: dir}).check(ctx); errors.Is(err, ErrUnsupported) {
+		return err
+	}
+	return nil
 }
 
 // A supportedConn checks the node's release before the first call. The check shares that call's deadline, so it adds no
@@ -73,8 +76,8 @@ func (c *supportedConn) NewStream(
 	return c.conn.NewStream(ctx, desc, method, opts...)
 }
 
-// check returns the refusal of a node before 0.8. It returns nil for a node that does not answer, because the call that
-// follows then fails with its usual error.
+// check returns the refusal of a node before 0.8. It also fails if the node has stopped or hangs, so that the call that
+// follows does not wait for it a second time.
 func (c *supportedConn) check(ctx context.Context) error {
 	if c.passed.Load() {
 		return nil
@@ -93,6 +96,9 @@ func (c *supportedConn) check(ctx context.Context) error {
 		}
 	}
 
+	if isLocalFailure(err) {
+		return err
+	}
 	c.passed.Store(answered(err))
 	return nil
 }

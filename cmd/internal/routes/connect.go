@@ -153,7 +153,7 @@ func explainLoss(ctx context.Context, node *api.Client, check health.Check, caus
 		return &cli.Failure{Why: fmt.Errorf("the connection ended because this node is no longer a member: %s", p.Self.Status.Evicted), Code: cli.ExitRefused}
 	case providerStopping, left:
 		which = "the node " + cmp.Or(check.Name, check.Provider)
-	case callerStopping, hasStopped(err):
+	case callerStopping, errors.Is(cause, api.ErrStopped), hasStopped(err):
 		which = "the local node"
 	default:
 		return fmt.Errorf("lost the connection to %s or to its relay: %w", check.Name, cause)

@@ -4,7 +4,6 @@ package top
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -161,12 +158,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		opt.Theme = "none"
 	}
 
-	err = tui.Batch(ctx, opt, size, f.n)
-	// If ctx is not done, the deadline was that of a call to the node.
-	if ctx.Err() == nil && (status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)) {
-		return api.TimeoutError(opt.Name)
-	}
-	return err
+	return tui.Batch(ctx, opt, size, f.n)
 }
 
 // topSource sets the dashboard's source: the running node, another member or a recording.
