@@ -105,6 +105,13 @@ var nodeCommands = []string{
 	"top --once --record NEW", "vouch db --yes", "wait --for healthy", "why db",
 }
 
+// expandCommand returns the input and the arguments for a line of nodeCommands. New files go to the directory outputs.
+func expandCommand(line, key, outputs string) (stdin string, args []string) {
+	placeholders := map[string]string{"ID": clitest.FakeID(2), "KEY": key, "NEW": filepath.Join(outputs, "new"), "PROGRAM": os.Args[0]}
+	inputs := map[string]string{"data load -": "1,2\n", "signature publish -": `{"mean": [1], "histogram": [1], "count": 1}`}
+	return inputs[line], cli.Map(strings.Fields(line), func(word string) string { return cmp.Or(placeholders[word], word) })
+}
+
 // otherCommands holds the commands, and the groups of commands, that accept a running node of any release or never call one.
 var otherCommands = []string{
 	"leave", "config check",
@@ -134,15 +141,13 @@ func TestCommandsRefuseAnUnsupportedNodeAndChangeNothing(t *testing.T) {
 
 	outputs := t.TempDir()
 	key, _ := clitest.ServeRuler(t, nil).FounderKey(t)
-	placeholders := map[string]string{"ID": clitest.FakeID(2), "KEY": key, "NEW": filepath.Join(outputs, "new"), "PROGRAM": os.Args[0]}
-	inputs := map[string]string{"data load -": "1,2\n", "signature publish -": `{"mean": [1], "histogram": [1], "count": 1}`}
 
 	for _, line := range nodeCommands {
 		if line == "restart" && runtime.GOOS == "windows" { // it fails there before it calls the node
 			continue
 		}
-		args := cli.Map(strings.Fields(line), func(word string) string { return cmp.Or(placeholders[word], word) })
-		got := run(t, inputs[line], []string{"G2G_DIR=" + node.dir}, args...)
+		stdin, args := expandCommand(line, key, outputs)
+		got := run(t, stdin, []string{"G2G_DIR=" + node.dir}, args...)
 
 		wantCode := cli.ExitFailed
 		if line == "doctor" {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// restartPatience is how long a call without a deadline waits for a node to accept it.
+	// restartPatience is how long a call waits for a node to accept it.
 	restartPatience = 2 * CallTimeout
 
 	// departureTime is the longest pause before a call is repeated on a node that is still stopping.
@@ -145,17 +145,17 @@ type call struct {
 
 // begin starts a call. It lasts until ctx is done or end is called.
 func (l *link) begin(ctx context.Context, method string) *call {
-	c := &call{link: l, method: method, latest: new(attempt)}
+	c := &call{link: l, method: method}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.patientUntil = time.Now().Add(restartPatience)
 
 	deadline, isLimited := ctx.Deadline()
-	c.patientUntil = deadline
-	if !isLimited {
-		c.patientUntil = time.Now().Add(restartPatience)
-	}
-
-	// A session, such as a login, should outlast a node that is suspended for a while.
-	if !isLimited && method != adminpb.Admin_Connect_FullMethodName {
+	switch {
+	case isLimited && method == adminpb.Admin_AwaitRestart_FullMethodName: // its caller knows that the node is starting
+		c.patientUntil = deadline
+	case isLimited && deadline.Before(c.patientUntil): // it ends before pings could show a hang
+	case method == adminpb.Admin_Connect_FullMethodName: // a login should outlast a node that is suspended for a while
+	default:
 		go c.watchNode()
 	}
 	return c

@@ -121,8 +121,8 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	switch code := status.Code(err); {
 	case result != nil:
 		return queryViewOf(result), nil
-	case errors.Is(ctx.Err(), context.DeadlineExceeded), code == codes.DeadlineExceeded:
-		return cutOffView(answers), TimeoutError(c.Dir)
+	case errors.Is(err, errTimedOut):
+		return cutOffView(answers), err
 	case ctx.Err() != nil:
 		return cutOffView(answers), context.Cause(ctx)
 	case err == nil, code == codes.Unavailable:
