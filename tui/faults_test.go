@@ -151,3 +151,24 @@ func TestFieldsNeverCutACommand(t *testing.T) {
 		}
 	}
 }
+
+// The summary line agrees with the rows of clients, and does not mention certificates that renew in time.
+func TestSummaryOfAHealthyNetwork(t *testing.T) {
+	m := replayed(t, openRecording(t, "well"), Size{120, 36})
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		s.Peers[0].Mode = "client"
+		s.Peers[0].State = "dead"
+	})
+	summary := line(m.View(), m.body().y-2)
+	if !strings.Contains(summary, "● 10 peers alive, 1 client dead") || strings.Contains(summary, "cert") {
+		t.Errorf("got the summary %q, want one that counts the dead client and names no certificate", summary)
+	}
+
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		const hour = 3600
+		now := s.TimeMs / 1000
+		s.Peers[1].Name = "slow"
+		s.Peers[1].Leaf = &adminpb.Leaf{NotBefore: now - 20*hour, NotAfter: now + 4*hour}
+	})
+	wantOnScreen(t, m, "cert renewal overdue: slow")
+}

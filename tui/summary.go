@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 )
 
 // A word is text in one style.
@@ -61,7 +62,7 @@ func healthVerdicts(s *scene, extra ...phrase) []phrase {
 	long, brief := count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
 	if len(verdicts)+len(s.snap.alerts) == 0 {
 		all := word{bold | good, "● " + long}
-		return append([]phrase{{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.style, "● " + brief})}}, extra...)
+		return append([]phrase{{say(9, all, word{plain, ", " + missingClients(s)}), say(5, all), say(0, word{all.style, "● " + brief})}}, extra...)
 	}
 	if peersVerdict(s) == nil {
 		extra = slices.Insert(extra, 0, phrase{say(5, word{plain, long}), say(0, word{plain, brief})})
@@ -70,6 +71,23 @@ func healthVerdicts(s *scene, extra ...phrase) []phrase {
 		verdicts = append(verdicts, p.subdued())
 	}
 	return verdicts
+}
+
+// missingClients counts the clients that are late or dead. They are not problems, because clients come and go.
+func missingClients(s *scene) string {
+	var clauses []string
+	for _, state := range []string{"late", "dead"} {
+		n := 0
+		for _, peer := range s.snap.GetPeers() {
+			if peer.GetMode() == "client" && peer.GetState() == state {
+				n++
+			}
+		}
+		if n > 0 {
+			clauses = append(clauses, count(n, "client")+" "+state)
+		}
+	}
+	return cmp.Or(strings.Join(clauses, ", "), "none late or dead")
 }
 
 // subdued adapts a phrase for a line that reports a problem. Unless the phrase is a warning itself, it
@@ -229,22 +247,20 @@ func orderVerdict(s *scene) phrase {
 	return phrase{say(3, first, word{plain, " queried first"}), say(0, first, word{plain, " first"})}
 }
 
-// expiryVerdict names the certificate that expires next.
+// expiryVerdict names the first to expire of the certificates whose renewal is overdue. It returns nil if there is none,
+// because renewal is automatic.
 func expiryVerdict(s *scene) phrase {
-	if len(s.snap.expiries) == 0 {
-		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
+	i := slices.IndexFunc(s.snap.expiries, func(e certExpiry) bool { return e.style != plain })
+	if i < 0 {
+		return nil
 	}
-	expiry := s.snap.expiries[0]
+
+	expiry := s.snap.expiries[i]
 	st := bold | expiry.style
-	who := fit(expiry.name, 16)
-	separator := " in "
-	rank := 9
-	if expiry.style != plain { // it expires soon, so the name gets space early
-		separator, rank = " ", 2
-	}
+	named := word{st, fit(expiry.name, 16) + " " + expiry.text()}
 	return phrase{
-		say(10, word{plain, "next cert expiry "}, word{st, who + separator + expiry.text()}),
-		say(rank, word{plain, "cert "}, word{st, who + " " + expiry.text()}),
+		say(10, word{plain, "cert renewal overdue: "}, named),
+		say(2, word{plain, "cert "}, named),
 		say(0, word{plain, "cert "}, word{st, expiry.text()}),
 	}
 }

@@ -14,11 +14,11 @@ import (
 // The summary line of a small screen says what is wrong in each situation.
 func TestSummaryNamesTheProblem(t *testing.T) {
 	for name, want := range map[string][]string{
-		"well":          {"● 14 peers alive", "data drift 0.06 ↓", "bru-1 9h"},
-		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late", "cert 9h"},
-		"region-cut":    {"✗ region at 286ms down: syd-1, syd-2, akl-1", "bru-1 9h"},
-		"cut-off":       {"◐ possible partition: 11 of 14 silent", "drift 0.06 (3 of 14)"},
-		"diverging":     {"● 14 peers alive", "DIVERGED 0.56 ↑", "bru-1 9h"},
+		"well":          {"● 14 peers alive", "data drift 0.06, converging"},
+		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late"},
+		"region-cut":    {"✗ region at 286ms down: syd-1, syd-2, akl-1"},
+		"cut-off":       {"◐ POSSIBLE PARTITION: 11 of 14 silent", "drift 0.06 (3 of 14)"},
+		"diverging":     {"● 14 peers alive", "DIVERGED 0.56, diverging"},
 		"certificate":   {"● 14 peers alive", "fra-2 47m!"},
 	} {
 		got := line(replayed(t, synthetic(name), Size{80, 24}).View(), 1)
