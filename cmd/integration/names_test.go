@@ -44,6 +44,15 @@ func TestBareGroupsList(t *testing.T) {
 	}
 }
 
+// A word that other tools use suggests its command, and none that is merely spelled like it.
+func TestOtherNamesAreSuggested(t *testing.T) {
+	for typed, want := range map[string]string{"nodes": "peers", "node": "peers", "invite": "nominate", "statsu": "status"} {
+		if got := run(t, "", nil, typed); !strings.Contains(got.err, "did you mean g2g "+want+"?") {
+			t.Errorf("g2g %s: got %q, want only the suggestion %s", typed, got.err, want)
+		}
+	}
+}
+
 // A spelling that was removed is a usage error.
 func TestRemovedSpellingsFail(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "n")

@@ -52,10 +52,9 @@ func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 		}
 	}
 
-	for _, name := range Nearest(typed, names) {
-		if !slices.Contains(near, name) {
-			near = append(near, name)
-		}
+	// A word that is known as another name of a command is no typing error.
+	if len(near) == 0 {
+		near = Nearest(typed, names)
 	}
 
 	hint := "for a list of commands, run " + c.CommandPath() + " --help"

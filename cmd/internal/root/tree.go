@@ -98,6 +98,8 @@ var otherNames = map[string][]string{
 	"catalog":   {"service", "services"},
 	"events":    {"monitor", "logs"},
 	"forget":    {"force-leave", "prune"},
+	"nominate":  {"invite"},
+	"peers":     {"node", "nodes", "hosts", "ls", "list"},
 	"ping":      {"rtt"},
 	"seeds":     {"services"},
 	"serve":     {"start", "run", "up"},
