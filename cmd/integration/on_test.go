@@ -207,6 +207,24 @@ func TestOnReportsWhatItCannotDo(t *testing.T) {
 	}
 }
 
+// A member that reaches a TCP service through an HTTP proxy's rule for all services has that rule to show for it.
+func TestWhyOnAMemberWithAWildcard(t *testing.T) {
+	s := clitest.FakePicture()
+	s.Self.Forwards = []*adminpb.ProxyRule{{Service: "*", Protocol: "http-proxy", Address: "127.0.0.1:3128"}}
+	s.Peers[0].Offers = []*adminpb.Offer{{Service: "wiki", Protocol: "tcp"}, {Service: "echo", Protocol: "grpc"}}
+	f := serveInspecting(t, answerWith(s))
+	for line, want := range map[string]string{
+		"why wiki":           "* over http-proxy from 127.0.0.1:3128",
+		"why --service gone": "* over http-proxy from 127.0.0.1:3128",
+		"why --service echo": "has no rule",
+		"why nobody":         "no peer matches",
+	} {
+		if got := f.run(t, line); !strings.Contains(got.out+got.err, want) {
+			t.Errorf("%s: got %+v, want %q", line, got, want)
+		}
+	}
+}
+
 // A member that is lost after its first reply has not passed the checks.
 func TestDoctorOnAMemberThatIsLostHalfway(t *testing.T) {
 	f := serveInspecting(t, func(r *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {

@@ -233,7 +233,7 @@ func (p Picture) lastError(service, provider string) *health.Check {
 func (p Picture) excludes(service string, provider ProviderView) bool {
 	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool {
 		mayCall := f.Local || !provider.Self
-		proxies := provider.Protocol == config.ProtocolTCP && p.proxiesByWildcard(f, service)
+		proxies := provider.Protocol == config.ProtocolTCP && p.ProxiesByWildcard(f, service)
 		return mayCall && (f.isFor(service) || proxies)
 	})
 	if len(forwards) == 0 {

@@ -80,8 +80,8 @@ func (h roleHolders) wildcardKeeping(rule, id string, before, after config.Confi
 	return ""
 }
 
-// proxiesByWildcard reports whether f is a rule for all services that reaches the named TCP service.
-func (p Picture) proxiesByWildcard(f ForwardView, name string) bool {
+// ProxiesByWildcard reports whether f is a rule for all services that reaches the named TCP service.
+func (p Picture) ProxiesByWildcard(f ForwardView, name string) bool {
 	if !IsWildcard(f.Service) {
 		return false
 	}

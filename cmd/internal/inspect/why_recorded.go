@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // explainRecorded is explainService for an inspected member. A test would dial with that member's identity, so it prints only
@@ -23,8 +24,11 @@ func explainRecorded(ctx context.Context, a *cli.App, node *api.Client, service,
 	matches := func(selector string) bool {
 		return selector == service || (!tagged && strings.HasPrefix(selector, name+"?"))
 	}
+	proxied := isProxied(p, name, noPeer != nil)
 	p.Self.Routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Service == name })
-	p.Self.Forwards = api.Matching(p.Self.Forwards, func(f api.ForwardView) bool { return matches(f.Service) })
+	p.Self.Forwards = api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
+		return matches(f.Service) || (proxied && p.ProxiesByWildcard(f, name))
+	})
 	p.Self.Balancers = cli.NonNil(api.Matching(p.Self.Balancers, func(b api.BalancerView) bool { return matches(b.Service) }))
 
 	hasCalls := slices.ContainsFunc(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })
@@ -42,6 +46,17 @@ func explainRecorded(ctx context.Context, a *cli.App, node *api.Client, service,
 		Why:  fmt.Errorf("ran no test; these are the results that %s has recorded", p.On.Name),
 		Hint: "for a test, run on " + p.On.Name + ": g2g why --service " + cli.ShellWord(service), Code: cli.ExitUnreachable,
 	}
+}
+
+// isProxied reports whether an HTTP proxy's rule for all services may carry calls to the named service. Such a rule matches
+// any name, so one that mayBePeer counts only if a member provides it.
+func isProxied(p api.Picture, name string, mayBePeer bool) bool {
+	catalog := p.Catalog(p.Peers)
+	i := slices.IndexFunc(catalog, func(e api.ServiceEntry) bool { return e.Service == name })
+	if i < 0 {
+		return !mayBePeer
+	}
+	return slices.ContainsFunc(catalog[i].Providers, func(v api.ProviderView) bool { return v.Protocol == config.ProtocolTCP })
 }
 
 // recordedFields describes the last known state of the routes and forwards in p.
