@@ -207,7 +207,7 @@ func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 	case result.DryRun:
 		reportDryRun(a, result)
 	case result.Unchanged:
-		a.Note("%s already %s; signed the grant again, in case other members hold a different one",
+		a.Note("%s already %s; signed a grant anyway, in case other members hold a different one",
 			subject, strings.Join(clauses, " and "))
 	default:
 		a.Note("%s now %s", subject, strings.Join(clauses, " and "))

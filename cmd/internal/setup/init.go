@@ -135,11 +135,9 @@ func foundAt(
 	}
 	defer node.Close()
 	if len(flags) > 0 {
-		if err := api.CheckSupported(ctx, dir); err != nil {
+		if err := refuseFlags(ctx, a, node, flags); err != nil {
 			return api.FoundedView{}, err
 		}
-		warnOfUnappliedFlags(ctx, a, dir, flags)
-		return api.FoundedView{}, flagsWhileRunning(dir)
 	}
 	return node.Found(ctx, o.Network, o.WithTokens)
 }

@@ -239,8 +239,9 @@ func joinRunning(
 	}
 	if len(o.flags) > 0 {
 		progress.End()
-		warnOfUnappliedFlags(ctx, a, o.dir, o.flags)
-		return api.JoinedView{}, flagsWhileRunning(o.dir)
+		if err := refuseFlags(ctx, a, running, o.flags); err != nil {
+			return api.JoinedView{}, err
+		}
 	}
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return joinWith(ctx, a, o, running.Join) })
 	joined.Running = true
@@ -283,9 +284,19 @@ func watchJoin(
 	return joined, nil
 }
 
-// flagsWhileRunning returns the error for configuration flags given while the node is running.
-func flagsWhileRunning(dir string) error {
-	return cli.WrongUsage("cannot apply configuration flags: the node in "+dir+" is already running",
+// refuseFlags warns of the configuration flags that a running node does not apply, and returns a usage error for them. It
+// returns nil for a node that has a network, which refuses the command itself, with or without the flags.
+func refuseFlags(ctx context.Context, a *cli.App, node *api.Client, flags config.Values) error {
+	p, err := node.Picture(ctx)
+	if err != nil {
+		return err
+	}
+
+	warnOfUnappliedFlags(ctx, a, node.Dir, flags)
+	if p.Self.Network != "" {
+		return nil
+	}
+	return cli.WrongUsage("cannot apply configuration flags: the node in "+node.Dir+" is already running",
 		"omit the configuration flags, and change the settings with g2g config set")
 }
 

@@ -70,6 +70,21 @@ func TestNarrowingATokenWarnsOfUnaffectedMembers(t *testing.T) {
 	w.wantWarning(testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.String(), KeepRoles: true})), "may grant db,web")
 }
 
+// Provisioning sets the roles that a member already has from its token, which must not count as a change.
+func TestSettingTheRolesOfTheTokenRepeats(t *testing.T) {
+	for roles, want := range map[string]bool{"web": true, "web db": false, "": false} {
+		w, root := newWorld(t)
+		host := w.admit(root, "host", token1)
+		token, _ := host.chain.Token(1)
+		w.grant(root, pki.Grant{Token: token, Roles: named("web")})
+		w.wantRoles("at first", host, "web")
+
+		if plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: host.ID(), Roles: named(roles)})); plan.Repeats != want {
+			t.Errorf("the roles %q: got Repeats %t, want %t", roles, plan.Repeats, want)
+		}
+	}
+}
+
 // A node that was restored from a backup does not know all grants. Its removal must override them nevertheless.
 func TestRemovalOverridesForgottenGrants(t *testing.T) {
 	w, root := newWorld(t)

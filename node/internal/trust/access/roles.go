@@ -69,6 +69,14 @@ func (n *Network) decision(set *roles.Set, l *link) roles.Verdict {
 	return lists.Find(verdicts, func(v roles.Verdict) bool { return v.Decides })
 }
 
+// tokenGrantInForce returns the grant that decides the roles of l if that names a token, and otherwise zero.
+func (n *Network) tokenGrantInForce(l *link) roles.Signed {
+	if deciding := n.decision(n.Granted, l); !deciding.Token.IsZero() {
+		return deciding.Signed
+	}
+	return roles.Signed{}
+}
+
 // runOn advises to repeat a request with another signer.
 func (n *Network) runOn(signer pki.Key) string {
 	if signer == n.Founder {
@@ -173,9 +181,12 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		return Plan{}, err
 	}
 
-	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(g Grant) bool {
-		held := n.Granted.Held(g.Grant)
-		return held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant
+	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(planned Grant) bool {
+		held := n.Granted.Held(planned.Grant)
+		if held.Version == 0 && planned.Chain == g.Chain && target != nil {
+			held = n.tokenGrantInForce(target) // the member's first grant of its own takes the place of that
+		}
+		return held.Version == 0 || held.Roles != planned.Roles || held.MayGrant != planned.MayGrant
 	})
 	p.warnOfOwnGrants(g.Token, want)
 	p.warnOfTokens(target)
