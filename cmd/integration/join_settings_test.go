@@ -131,7 +131,7 @@ func TestRepeatedSetupWarnsOfChangedFlags(t *testing.T) {
 	t.Run("running node", func(t *testing.T) {
 		followWarnings(t, first, runAt(t, first, cli.ExitDone, "join", token, "--name", "f").err, 1)
 		wantNoWarning(t, runAt(t, first, cli.ExitDone, "join", token, "--name", "f", "--tag", "from=serve"))
-		followWarnings(t, first, runAt(t, first, cli.ExitUsage, "init", "--name", "g").err, 1)
+		followWarnings(t, first, runAt(t, first, cli.ExitFailed, "init", "--name", "g").err, 1)
 
 		runAt(t, first, cli.ExitDone, "config", "set", "monitor.listen", "127.0.0.1:0")
 		runAt(t, first, cli.ExitDone, "config", "set", "name", "h", "--no-reload")
