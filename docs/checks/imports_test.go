@@ -51,6 +51,7 @@ var layers = map[string]int{
 	"node/internal/base/tasks":        0,
 	"node/internal/call/callstats":    0,
 	"node/internal/call/http1":        0,
+	"node/internal/call/listening":    0,
 	"node/internal/call/memberaddr":   0,
 	"node/internal/conn/codec":        0,
 	"node/internal/conn/frames":       0,

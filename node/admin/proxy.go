@@ -25,7 +25,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
 			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress, Reason: string(r.Reason),
-			HoldMs: millis(r.Hold),
+			HoldMs: millis(r.Hold), NoHealthCheck: r.NoHealthCheck,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
@@ -112,7 +112,7 @@ func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 	for _, o := range all {
 		offer := &adminpb.Offer{Service: o.Name, Protocol: provider.Protocol(o), Health: "unchecked"}
 		switch {
-		case o.Has(view.OfferUnhealthy):
+		case o.Has(view.OfferUnhealthy | view.OfferDown):
 			offer.Health = "unhealthy"
 		case o.Has(view.OfferChecked):
 			offer.Health = "healthy"

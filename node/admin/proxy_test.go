@@ -18,9 +18,6 @@ func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
 	}
 	empty := rulesOf([]Rule{{}})[0]
 	for field := range reflect.TypeFor[config.Passage]().Fields() {
-		if field.Name == "NoHealthCheck" { // the API shows its effect, which is the health "unchecked"
-			continue
-		}
 		var rule Rule
 		reflect.ValueOf(&rule.Passage).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[field.Type]))
 		if proto.Equal(rulesOf([]Rule{rule})[0], empty) {

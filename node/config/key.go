@@ -319,9 +319,9 @@ var table = []Key{
 		Path: "route", Type: Passages, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
-			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
-			"every member can. With protocol = \"grpc-app\", they can call every service of the backend. With health_check = false, the node advertises the service even while the backend " +
-			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
+			"so run the backend on the same host. Only the members in allow can use the route. " +
+			"With protocol = \"grpc-app\", they can call every service of the backend. With health_check = false, the node never " +
+			"checks or tests the backend, and advertises the service even while that is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
 			"member_address = true, it connects to a TCP backend on IPv4 loopback from a separate address for each caller. With " +
 			"hold, the sessions of a TCP route outlast that much silence instead of 70s, as when a laptop sleeps. With " +
 			"balance = \"connection\", a gRPC route also accepts whole connections from forwards. With " +

@@ -63,7 +63,7 @@ type Passage struct {
 	// ProxyProtocol makes a TCP route start each backend connection with a PROXY protocol v2 header.
 	ProxyProtocol bool
 
-	// NoHealthCheck stops a route from checking its backend, so that it is always advertised.
+	// NoHealthCheck stops a route from checking or testing its backend, so that it is always advertised.
 	NoHealthCheck bool
 
 	// Wait makes a forward hold calls and connections until a provider is available.

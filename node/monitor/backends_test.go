@@ -21,11 +21,13 @@ import (
 
 const backendsPath = "/readyz/backends"
 
-// /readyz/backends fails until the route's backend accepts connections, while /readyz does not wait for it.
+// /readyz/backends fails until the route's backend accepts connections, while /readyz does not wait for it. Neither
+// waits for a route without health checks.
 func TestReadinessWaitsForBackends(t *testing.T) {
 	testenv.Medium(t)
 	for name, route := range map[string]config.Passage{
-		"grpc": {}, "grpc without health checks": {NoHealthCheck: true}, "tcp": {Protocol: config.ProtocolTCP},
+		"grpc": {}, "tcp": {Protocol: config.ProtocolTCP},
+		"grpc without health checks": {NoHealthCheck: true}, "tcp without health checks": {Protocol: config.ProtocolTCP, NoHealthCheck: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -52,6 +54,10 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 			})[0]
 			h := monitor.Handler(n)
 			awaitOK(t, h, "/readyz")
+			if route.NoHealthCheck {
+				awaitOK(t, h, backendsPath)
+				return
+			}
 			if code, body := get(t, h, backendsPath); code != http.StatusServiceUnavailable || body != "a route's backend is not ready\n" {
 				t.Errorf("before the backend has started: got %d %s, want 503", code, body)
 			}

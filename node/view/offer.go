@@ -26,6 +26,10 @@ const (
 	// OfferApplication marks a route to all services of a gRPC server. It comes with OfferTCP, because only then does
 	// release 0.8 accept a name with hyphens.
 	OfferApplication OfferFlags = 64
+
+	// OfferDown marks a TCP route whose backend is down, but whose recovery only a client's connection can show. The name
+	// stays in Contact.Serves, so that callers send such a connection now and then.
+	OfferDown OfferFlags = 128
 )
 
 // Has reports whether o has the flag.

@@ -1373,7 +1373,8 @@ type ProxyRule struct {
 	// Classifies error: "not_serving", "check_timeout", "connect_timeout" or "not_grpc". It is empty for
 	// any other error.
 	Reason        string `protobuf:"bytes,23,opt,name=reason,proto3" json:"reason,omitempty"`
-	HoldMs        int64  `protobuf:"varint,24,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // How long the sessions of a TCP route outlast silence; 0 for the default of 70 s.
+	HoldMs        int64  `protobuf:"varint,24,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                        // How long the sessions of a TCP route outlast silence; 0 for the default of 70 s.
+	NoHealthCheck bool   `protobuf:"varint,25,opt,name=no_health_check,json=noHealthCheck,proto3" json:"no_health_check,omitempty"` // A route has health_check = false, so its backend is never checked or tested.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1574,6 +1575,13 @@ func (x *ProxyRule) GetHoldMs() int64 {
 		return x.HoldMs
 	}
 	return 0
+}
+
+func (x *ProxyRule) GetNoHealthCheck() bool {
+	if x != nil {
+		return x.NoHealthCheck
+	}
+	return false
 }
 
 // Balancer says where the calls of one forward, dialer or Go client go. A stream or a tunnel counts
@@ -10376,7 +10384,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xa0\x05\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xc8\x05\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -10403,7 +10411,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rmostly_errors\x18\x15 \x01(\bR\fmostlyErrors\x12%\n" +
 	"\x0emember_address\x18\x16 \x01(\bR\rmemberAddress\x12\x16\n" +
 	"\x06reason\x18\x17 \x01(\tR\x06reason\x12\x17\n" +
-	"\ahold_ms\x18\x18 \x01(\x03R\x06holdMs\"\xa3\x05\n" +
+	"\ahold_ms\x18\x18 \x01(\x03R\x06holdMs\x12&\n" +
+	"\x0fno_health_check\x18\x19 \x01(\bR\rnoHealthCheck\"\xa3\x05\n" +
 	"\bBalancer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +

@@ -253,8 +253,8 @@ type Contact struct {
 	Unhealthy []string `protobuf:"bytes,24,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// One byte for each name in `serves` and `unhealthy`, in their combined sorted order: 1 for a TCP
 	// tunnel, 2 if calls may use gzip, 4 if the backend's health is checked, 16 if the name is escaped,
-	// 32 if a gRPC route accepts whole connections, and 64, together with 1, for a gRPC application.
-	// May be empty if `unhealthy` is.
+	// 32 if a gRPC route accepts whole connections, 64, together with 1, for a gRPC application, and 128
+	// for a TCP service in `serves` whose backend is down. May be empty if `unhealthy` is.
 	ServiceFlags []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
 	// Bit i is set if the rate limit of `relays[i]` is delaying the node's connections.
 	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`

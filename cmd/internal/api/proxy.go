@@ -68,6 +68,9 @@ func (r RouteView) BackendAdvice() string {
 // Down reports whether the route's backend is known to be down.
 func (r RouteView) Down() bool { return health.Down(r.rule) }
 
+// Untested reports whether the route has health_check = false, so that its backend is never checked or tested.
+func (r RouteView) Untested() bool { return r.rule.GetNoHealthCheck() }
+
 // NotGRPC reports whether the route's backend accepts connections, but does not speak gRPC.
 func (r RouteView) NotGRPC() bool {
 	return reason.NotGRPC.Explains(reason.Code(r.rule.GetReason()), r.Error)

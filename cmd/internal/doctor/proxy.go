@@ -26,6 +26,12 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 		d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Forward }) // the test is newer
 		p = tested
 		d.tested = true
+
+		// The test can be the first connection since a TCP backend has recovered.
+		recovered := slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == explained && !r.Down() })
+		if recovered {
+			d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend })
+		}
 	}
 
 	if p.Self.Mode != api.ModeServer && len(c.Routes) > 0 {
@@ -52,6 +58,11 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained s
 			continue
 		}
 
+		if r.Untested() {
+			d.ok("route", "backend %s for %s is not tested, because the route has health_check = false", r.Backend, r.Service)
+			continue
+		}
+
 		advice := r.BackendAdvice()
 		if r.Health == health.Unhealthy && r.Service == explained {
 			continue // the node has reported it
@@ -59,10 +70,7 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained s
 
 		var err error
 		if !d.tested {
-			var conn net.Conn
-			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", r.Backend); err == nil {
-				_ = conn.Close()
-			}
+			err = connectOnce(ctx, r.Backend)
 		}
 
 		switch {
@@ -76,6 +84,21 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained s
 			d.ok("route", "backend %s for %s is accepting connections", r.Backend, r.Service)
 		}
 	}
+}
+
+// connectOnce opens and closes a connection to host:port or unix:PATH.
+func connectOnce(ctx context.Context, address string) error {
+	network := "tcp"
+	if socket := (config.Passage{Address: address}).Socket(); socket != "" {
+		network = "unix"
+		address = socket
+	}
+
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // forwards reports whether each forward has a usable provider. It uses the result of the test by the node if there

@@ -147,8 +147,13 @@ func writeService(a *cli.App, p api.Picture, service, format string, fields []cl
 func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) {
 	for _, r := range routes {
 		backend := "ok"
-		if r.Condition() == api.Errors {
+		switch failsCalls := r.Condition() == api.Errors; {
+		case failsCalls && r.Untested():
+			backend = "errors: most recent calls ended with an error"
+		case failsCalls:
 			backend = "errors: it passes the test, but most recent calls ended with an error"
+		case r.Untested():
+			backend = "not tested, because the route has health_check = false"
 		}
 		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
 			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, backend)})

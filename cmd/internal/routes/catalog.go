@@ -26,7 +26,7 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?zo
   unchecked     the service is offered but not checked, such as a TCP route or a Go service
   errors        most of the recent calls that this node sent to it or served ended with an error
   unhealthy     the backend is failing, the route is draining, or a Go service reports NOT_SERVING,
-                so the provider gets no calls
+                so calls go to other providers
   draining      this node's own route is draining; see "g2g route drain"
   late, dead    the provider's node has stopped making progress
   unreachable   this node cannot connect to the provider's node

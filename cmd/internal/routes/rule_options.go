@@ -60,7 +60,7 @@ var ruleOptions = []ruleOption{
 		field: func(p *config.Passage) any { return &p.Hold },
 	},
 	{
-		flag: "no-health-check", only: config.Route, usage: "advertise the service even while the backend is down",
+		flag: "no-health-check", only: config.Route, usage: "never check or test the backend, and always advertise it",
 		field: func(p *config.Passage) any { return &p.NoHealthCheck },
 	},
 	{

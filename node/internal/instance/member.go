@@ -188,7 +188,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 		registerListener = port.Share()
 	}
 
-	n.Services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
+	n.Services.Routes.Apply(cfg.Routes, cfg.Stop.Timeout)
 	n.Services.InheritBackends(m.Genesis)
 	if len(cfg.Routes) > 0 || n.Services.HasListeners() {
 		gossipConfig.Routes = n.Services.Routes

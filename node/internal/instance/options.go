@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/listening"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/nat64"
 	"github.com/g2g-net/g2g/node/internal/core/report"
@@ -68,6 +69,9 @@ type Options struct {
 	NoResume   bool                  // connections end with their sockets, like those to a peer that serves no applications
 	TableLimit int                   // lowers the capacity of the tables of revocation records and grants
 
+	// Listeners gives a node with a custom Dial a table of TCP listeners. Only tests set it too.
+	Listeners func([]netip.AddrPort) (listening.State, netip.AddrPort)
+
 	alerts     *slog.Logger // for the warnings that a program without a Log must still see
 	customDial bool
 	inherited  restart.Inheritance
@@ -85,6 +89,7 @@ func (o Options) withDefaults() Options {
 		}
 		o.Dial, o.DialFrom = direct.Dial, direct.DialFrom // package dialer applies the limits on dials to peers
 		o.HasRoute = nat64.SystemHasRoute
+		o.Listeners = listening.TCP
 	}
 	if o.Hosts == nil {
 		o.Hosts = dialer.SystemHosts()

@@ -86,7 +86,7 @@ func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.
 	forwardChange.Commit(next.Stop.Timeout)
 
 	if m := n.Self.Member(); m != nil && m.Listening() {
-		n.Services.ApplyRoutes(next.Routes, next.Stop.Timeout)
+		n.Services.Routes.Apply(next.Routes, next.Stop.Timeout)
 		if len(next.Routes) > 0 {
 			n.ports.EnableRoutes(n.Services.Routes)
 		}

@@ -69,7 +69,8 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 
 	n.Services = services.New(services.Config{
 		Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings, Dir: n.Dir.Path(),
-		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
+		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen,
+		DialBackend: n.Dialer.DialBackend, ResolveBackend: n.Dialer.ResolveBackend, Listeners: opt.Listeners,
 		Advertise: n.advertise, ListsChanged: func() { n.Evictor.ListsChanged() },
 		Maintain: n.Queries.Maintain, Widen: n.Queries.Widen, Replace: n.Queries.Replace, Partial: n.Queries.Partial,
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.Queries.ResolveServer, ResolveAmong: n.Queries.ResolveAmong,

@@ -86,8 +86,13 @@ func (e SizeError) GRPCStatus() *status.Status {
 		message, config.Bytes(e.Limit), node)
 }
 
-// maxTries limits the peers that a call is offered to. gRPC's retries have the same limit.
-const maxTries = 5
+const (
+	// maxTries limits the peers that a call is offered to. gRPC's retries have the same limit.
+	maxTries = 5
+
+	// maxTunnelTries replaces it for a tunnel, because a TCP route whose backend is down may still be advertised.
+	maxTunnelTries = 64
+)
 
 // Refusals lists the peers that have refused a call.
 type Refusals []pki.ID
@@ -100,5 +105,10 @@ func (r *Refusals) Add(a *Attempt, providers int) bool {
 		return false
 	}
 	*r = append(*r, peer)
-	return len(*r) < maxTries && (len(*r) < providers || a.More.Load())
+
+	limit := maxTries
+	if a.Tunnel {
+		limit = maxTunnelTries
+	}
+	return len(*r) < limit && (len(*r) < providers || a.More.Load())
 }

@@ -7,6 +7,10 @@ const (
 	firstPause = time.Second
 	maxPause   = 30 * time.Second
 
+	// downPause limits the pause of a provider whose TCP backend is down. Its route may depend on these probes to find the
+	// recovery, and they fail no client.
+	downPause = 2 * time.Second
+
 	// maxSilent is how many calls in a row must time out without a response before a provider is ejected.
 	maxSilent = 3
 )
@@ -18,9 +22,13 @@ type breaker struct {
 	next    time.Time     // when the next probe is allowed
 	silent  int           // consecutive calls that got no answer
 	tripped time.Time     // when timeouts or UNAVAILABLE last called for an ejection
+	down    bool          // the ejection is because of the provider's TCP backend
 }
 
 func (b *breaker) ejected() bool { return b.pause > 0 }
+
+// backendDown reports whether the provider is ejected because its TCP backend is down.
+func (b *breaker) backendDown() bool { return b.ejected() && b.down }
 
 // Ejected reports whether the provider gets only probes.
 func (v *Provider) Ejected() bool { return v.breaker.ejected() }
@@ -28,6 +36,18 @@ func (v *Provider) Ejected() bool { return v.breaker.ejected() }
 // Restore ends an ejection before the probe has ended. It is called for the first response, because a probe can be a
 // stream that lasts for hours.
 func (v *Provider) Restore() { v.breaker.silent, v.breaker.pause = 0, 0 }
+
+// noteBackend ejects a provider when it reports that its backend is down, and restores it when it reports the recovery. A
+// caller that has just started therefore knows as much as one whose calls were refused.
+func (v *Provider) noteBackend(now time.Time) {
+	switch {
+	case v.BackendDown && !v.wasDown && !v.breaker.ejected():
+		v.breaker = breaker{pause: firstPause, next: now, down: true}
+	case v.wasDown && !v.BackendDown:
+		v.forgetFailures()
+	}
+	v.wasDown = v.BackendDown
+}
 
 // paused reports whether the provider is ejected and not due for a probe.
 func (b *breaker) paused(now time.Time) bool { return b.ejected() && now.Before(b.next) }
@@ -49,10 +69,12 @@ func (b *breaker) finish(now time.Time, o Outcome, alwaysEject bool) (changed bo
 	eject := false
 	switch o {
 	case Unsent, Canceled: // these say nothing about the provider
-	case Refused:
+	case Refused, BackendDown:
 		eject = true
+		b.down = o == BackendDown
 	case TimedOut, Unavailable:
 		b.silent++
+		b.down = false
 		if o == Unavailable || b.silent >= maxSilent {
 			eject = alwaysEject || now.Sub(b.tripped) > maxPause
 			b.tripped = now
@@ -62,6 +84,10 @@ func (b *breaker) finish(now time.Time, o Outcome, alwaysEject bool) (changed bo
 	}
 	if eject && !wasEjected {
 		b.pause, b.next = firstPause, now.Add(firstPause)
+	}
+	if o == BackendDown && wasEjected {
+		b.pause = min(b.pause, downPause)
+		b.next = earliest(b.next, now.Add(downPause))
 	}
 	return wasEjected != b.ejected()
 }

@@ -43,6 +43,7 @@ const (
 	Failed                     // the provider may be at fault, as with INTERNAL
 	Unavailable                // the backend returned UNAVAILABLE
 	Refused                    // the provider did not pass the call on, or its connection broke
+	BackendDown                // the provider refused a tunnel because it cannot connect to its backend
 )
 
 // begin assigns a call to a provider.

@@ -147,6 +147,9 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 	switch {
 	case o == Unsent, o == Canceled:
 		return
+	case o == BackendDown: // the breaker suffices, and a failure rate would outlast the recovery
+		v.usage.fail()
+		return
 	case o < TimedOut && (o != Unanswered || !m.streams()):
 		// The call did not fail. An unanswered tunnel counts as a failure only if the method's tunnels usually get a reply.
 		f.streak, v.errors = 0, 0

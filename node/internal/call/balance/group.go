@@ -117,6 +117,13 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 	return best
 }
 
+func earliest(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
 func latest(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b

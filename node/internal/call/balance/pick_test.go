@@ -28,7 +28,7 @@ func TestOnlyItsProviderGetsACall(t *testing.T) {
 			case n < 10:
 				all[random.IntN(len(all))].SetState(now, []State{Idle, Down, Ready, Ready, Ready}[random.IntN(5)])
 			case n < 45 && len(running) > 0:
-				p.Finish(now, running[0], Outcome(random.IntN(int(Refused)+1)))
+				p.Finish(now, running[0], Outcome(random.IntN(int(BackendDown)+1)))
 				running = running[1:]
 			default:
 				c := &Call{Standby: true, Urgent: true, Refused: []pki.ID{{byte(random.IntN(20))}}}

@@ -38,6 +38,9 @@ type Target struct {
 	Tier      int           // the same within a latency group; lower is preferred
 	RTT       time.Duration // zero until the provider is in a latency group
 	Unhealthy bool          // it has withdrawn the service
+
+	// BackendDown means that it still advertises a TCP service whose backend is down, and needs probes to find the recovery.
+	BackendDown bool
 }
 
 // A Provider is the policy's state for one peer. A change of its Target must be followed by [Policy.Set].
@@ -64,6 +67,7 @@ type Provider struct {
 	slowStart slowStart
 	listed    bool // Policy.Set has seen it
 	withdrawn bool // it was unhealthy at the latest Policy.Set
+	wasDown   bool // BackendDown at the latest Policy.Set
 }
 
 // State returns the state of the connection.
@@ -128,6 +132,7 @@ func (p *Policy) Set(now time.Time, providers []*Provider) {
 	groupStart := 0
 	for i, v := range providers {
 		p.noteListed(now, v)
+		v.noteBackend(now)
 		switch {
 		case v.Unhealthy:
 			p.standby = [][]*Provider{providers[groupStart:]}
@@ -150,11 +155,19 @@ func (p *Policy) State() State {
 }
 
 // Alternatives reports whether a healthy provider is left if chosen also refuses a call, and
-// whether there is an unhealthy one.
+// whether there is an unhealthy one. A provider whose TCP backend is down counts as unhealthy, even if it is advertised.
 func (p *Policy) Alternatives(chosen *Provider, refused []pki.ID) (healthy, unhealthy bool) {
-	return slices.ContainsFunc(p.providers, func(v *Provider) bool {
-		return v != chosen && v.Usable() && !v.Draining && !slices.Contains(refused, v.ID)
-	}), p.standby != nil
+	unhealthy = p.standby != nil
+	for _, v := range p.providers {
+		switch {
+		case v == chosen || !v.Usable() || v.Draining || slices.Contains(refused, v.ID):
+		case v.breaker.backendDown():
+			unhealthy = true
+		default:
+			return true, unhealthy
+		}
+	}
+	return false, unhealthy
 }
 
 // Prepare asks for one working connection although no call may be waiting. Unless start is set, it

@@ -33,7 +33,7 @@ func TestPolicyInvariants(t *testing.T) {
 				outcome := Succeeded
 				// Depending on the seed, up to half of the calls get a random outcome.
 				if random.Uint64N(100) < seed%4*seed%50 {
-					outcome = Outcome(random.IntN(int(Refused) + 1))
+					outcome = Outcome(random.IntN(int(BackendDown) + 1))
 				}
 				p.Finish(now, running[i], outcome)
 				running = slices.Delete(running, i, i+1)

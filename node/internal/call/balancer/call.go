@@ -58,7 +58,8 @@ func (c *call) end(info balancer.DoneInfo) {
 	if c.attempt != nil && outcome == balance.Unavailable {
 		c.attempt.Failed = c.link.peer
 	}
-	if c.attempt != nil && outcome == balance.Refused && status.Code(info.Err) == codes.Unavailable {
+	refused := outcome == balance.Refused || outcome == balance.BackendDown
+	if c.attempt != nil && refused && status.Code(info.Err) == codes.Unavailable {
 		p.retryAfterSearch(now, c.attempt, c.link.peer)
 	}
 	if outcome != balance.Unsent {
@@ -97,6 +98,8 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	switch {
 	case !info.BytesSent, a != nil && a.Test, inflight.IsPaused(info.Trailer) && a != nil && a.Tunnel:
 		return balance.Unsent
+	case inflight.IsUnsent(info.Trailer) && code == codes.Unavailable && a != nil && a.Tunnel:
+		return balance.BackendDown
 	case inflight.IsUnsent(info.Trailer), code == codes.Unavailable && len(info.Trailer) == 0:
 		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its
 		// trailer has at least a content type.

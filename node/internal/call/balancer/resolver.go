@@ -138,11 +138,12 @@ func (pr *peerResolver) update(set Providers) {
 
 // peerAt describes the provider at a position in the order to try.
 func (pr *peerResolver) peerAt(position int, p gossip.Place) peer {
+	offer := provider.OfferOf(p, pr.target.name())
 	t := peer{
-		Target:    balance.Target{ID: p.ID, Tier: position},
+		Target:    balance.Target{ID: p.ID, Tier: position, BackendDown: offer.Has(view.OfferDown)},
 		name:      p.Name,
 		addresses: view.Paths(p.Addresses, p.Relays),
-		route:     provider.OfferOf(p, pr.target.name()).Has(view.OfferChecked),
+		route:     offer.Has(view.OfferChecked),
 		loopback:  pr.source.Loopback(p.ID),
 	}
 	if pr.target.Pick == PickNear {

@@ -41,6 +41,10 @@ func (l listener) accepts(to netip.Addr) bool {
 // TCP returns the state of a server that has the given addresses. If that is Present, it also returns the first address
 // with a listener.
 func TCP(addresses []netip.AddrPort) (State, netip.AddrPort) {
+	if len(addresses) == 0 {
+		return Unknown, netip.AddrPort{}
+	}
+
 	state := Absent
 	for _, address := range addresses {
 		to := destination(address.Addr())

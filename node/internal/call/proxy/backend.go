@@ -55,18 +55,21 @@ type backendConn struct {
 	running      atomic.Int64
 	awaitedSince atomic.Int64 // when the first call after the server's last byte began, in Unix nanoseconds; 0 if none
 	ungreeted    atomic.Bool  // the server has accepted the latest connection, but has not sent its SETTINGS frame
+
+	remote    atomic.Pointer[net.Addr] // of the latest connection; nil if there was none
+	abandoned atomic.Bool              // the backend's name has lost that address
 }
 
 func (c *backendConn) release() { c.running.Add(-1) }
 
-// suspect reports whether c has failed, or has been silent for checkTimeout since a call began. New calls then use a
-// new connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because the server
-// may only be busy. Keepalive pings could distinguish the two cases, but servers disconnect clients that send many.
+// suspect reports whether c has failed, was abandoned, or has been silent for checkTimeout since a call began. New calls
+// then use a new connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because the
+// server may only be busy. Keepalive pings could distinguish the two cases, but servers disconnect clients that send many.
 // A TCP timeout would end the calls of a server that has merely stopped reading.
 func (c *backendConn) suspect() bool {
 	awaitedSince := c.awaitedSince.Load()
 	silent := awaitedSince != 0 && time.Since(time.Unix(0, awaitedSince)) >= checkTimeout
-	return silent || c.GetState() == connectivity.TransientFailure
+	return silent || c.abandoned.Load() || c.GetState() == connectivity.TransientFailure
 }
 
 // acquire returns a connection with capacity for a stream, which the caller must release. It waits at most timeout for
@@ -140,6 +143,18 @@ func (b *backend) take() (c *backendConn, err error) {
 	return c, nil
 }
 
+// abandon keeps new calls off the connections whose address matches.
+func (b *backend) abandon(matches func(remote net.Addr) bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	for _, c := range b.conns {
+		if remote := c.remote.Load(); remote != nil && matches(*remote) {
+			c.abandoned.Store(true)
+		}
+	}
+}
+
 // authority returns the :authority header of the calls to the backend.
 func (b *backend) authority() string {
 	if (config.Passage{Address: b.address}).Socket() != "" {
@@ -158,6 +173,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 			if err != nil {
 				return nil, err
 			}
+			c.remote.Store(new(conn.RemoteAddr()))
 			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince, ungreeted: &c.ungreeted}, nil
 		}),
 		grpc.WithNoProxy(),

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
-	"net/netip"
-	"os"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -16,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -34,16 +31,20 @@ type Health string
 
 // The values of Health.
 const (
-	Unchecked Health = "unchecked" // no check has ended, or the route runs none
+	Unchecked Health = "unchecked" // no check has ended, the route runs none, or its TCP backend is not known to be down
 	Healthy   Health = "healthy"
-	Failing   Health = "failing" // the last check failed, but the route is still advertised
+	Failing   Health = "failing" // the backend has only just failed
 	Unhealthy Health = "unhealthy"
 )
 
 type checkResult struct {
 	failures int // in a row
 	err      error
-	timeouts int // in a row, of connection attempts
+	timeouts int // in a row, of a gRPC backend's connection attempts
+
+	everPassed   bool // this or an earlier check of a gRPC backend
+	unresponsive bool // connection attempts have timed out for about acceptTime
+	needsClients bool // only a client's connection can show the recovery, so the route stays advertised
 }
 
 // health classifies the result, which is nil if there is none.
@@ -59,9 +60,14 @@ func (c *checkResult) health() Health {
 	return Unhealthy
 }
 
-// watch checks the backend until ctx ends. It checks a TCP backend only from a failed connection to
-// the next successful one, because many TCP servers log or count every connection. loopOf is [Routes.loopOf].
-func (r *route) watch(ctx context.Context, changed func(RouteStatus), loopOf func(*route) error) {
+// withdrawn reports whether the node must advertise the route as unhealthy.
+func (c *checkResult) withdrawn() bool { return c.health() == Unhealthy && !c.needsClients }
+
+// watchGRPC checks a gRPC backend until ctx ends. loopOf is [Routes.loopOf].
+func (r *route) watchGRPC(ctx context.Context, changed func(RouteStatus), loopOf func(*route) error) {
+	releaseCalls := sync.OnceFunc(func() { close(r.firstCheck) })
+	defer releaseCalls()
+
 	for {
 		err := r.nextCheck(ctx)
 		if ctx.Err() != nil {
@@ -76,38 +82,30 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus), loopOf fun
 		before := r.checked.Load()
 		result := &checkResult{err: err}
 		last := cmp.Or(before, result) // without an earlier result, the counts start at zero
-		switch {
-		case errors.Is(err, errConnectTimeout):
+		result.everPassed = last.everPassed || err == nil
+		if err != nil {
 			result.failures = last.failures + 1
+		}
+		if errors.Is(err, errConnectTimeout) {
 			result.timeouts = last.timeouts + 1
-		case err != nil:
-			result.failures = last.failures + 1
-		case r.TCP():
-			result = nil // the backend works, so checks stop until a connection fails
+			result.unresponsive = result.timeouts > int(acceptTime/(checkTimeout+recheckEvery))
 		}
 		r.checked.Store(result)
+		releaseCalls()
 
-		if result.health() == Unhealthy {
+		if result.health() == Unhealthy || errors.Is(err, errNotServing) {
 			r.dismissConnections()
 		}
-		if (before.health() == Unhealthy) != (result.health() == Unhealthy) {
+		if result.withdrawn() != before.withdrawn() {
 			changed(r.status())
 		}
 	}
 }
 
-// nextCheck waits until a check is due, runs it and returns its result. For a TCP backend that is not being checked,
-// it instead returns the error of the next connection that fails.
+// nextCheck waits until a check is due, runs it and returns its result.
 func (r *route) nextCheck(ctx context.Context) error {
 	last := r.checked.Load()
 	switch {
-	case last == nil && r.TCP():
-		select {
-		case err := <-r.dialFailed:
-			return err
-		case <-ctx.Done():
-			return nil
-		}
 	case last == nil: // the first check runs at once
 	case last.failures > 0:
 		chans.Sleep(ctx, recheckEvery)
@@ -122,7 +120,7 @@ func (r *route) nextCheck(ctx context.Context) error {
 	// so far gets more time, up to busyTimeout, while it has calls in flight.
 	go func() {
 		defer cancel()
-		trusted := last.health() != Unhealthy && (r.TCP() || last.health() != Failing)
+		trusted := last.health() == Healthy
 		chans.Sleep(ctx, checkTimeout)
 		for trusted && ctx.Err() == nil && r.rule.Running() > 0 {
 			chans.Sleep(ctx, checkTimeout)
@@ -130,11 +128,7 @@ func (r *route) nextCheck(ctx context.Context) error {
 	}()
 
 	servedBefore := r.served.Load()
-	check := r.checkGRPC
-	if r.TCP() {
-		check = r.checkTCP
-	}
-	if err := check(ctx); timedOut(err) && last != nil && errors.Is(last.err, errNotServing) {
+	if err := r.checkGRPC(ctx); timedOut(err) && last != nil && errors.Is(last.err, errNotServing) {
 		return errNotServing // the backend stays NOT_SERVING until it answers otherwise
 	} else if !timedOut(err) || r.served.Load() == servedBefore {
 		return err
@@ -142,57 +136,47 @@ func (r *route) nextCheck(ctx context.Context) error {
 	return nil // the check timed out, but the backend has served calls in the meantime
 }
 
-// admit returns why a gRPC call must not go to the backend, or nil. It checks an unhealthy backend again, because the
-// backend may have recovered. If the last check timed out, admit does not repeat it, and lets the call through only if
-// the caller has no other provider and the backend is still worth waiting for.
+// admit returns why a gRPC call must not go to the backend, or nil. It waits for the first check, which takes at most
+// checkTimeout. After a failed check, it checks again, because the backend may have recovered. It does not repeat a check
+// that timed out. A backend that is unhealthy, or has never passed a check, then gets the call only if the caller has no
+// other provider, and the backend is still worth waiting for.
 //
 // Health checks rank providers, but cannot decide whether a call can work: a busy backend looks like a hung one,
 // and a full accept queue looks like a lost host. Only the caller knows whether there is an alternative.
 func (r *route) admit(ctx context.Context) error {
-	switch last := r.checked.Load(); {
-	case last.health() != Unhealthy, timedOut(last.err) && r.connectTimeout(ctx) == acceptTime:
+	if r.NoHealthCheck {
 		return nil
-	case timedOut(last.err):
-		return last.err
 	}
-	return r.checkNow(ctx)
+	if r.checked.Load() == nil {
+		select {
+		case <-r.firstCheck:
+		case <-ctx.Done():
+			return errCheckTimeout
+		}
+	}
+
+	last := r.checked.Load() // still nil if the checks were stopped
+	switch {
+	case last.health() == Healthy:
+		return nil
+	case last == nil || !timedOut(last.err):
+		return r.recheckGRPC(ctx)
+	case last.health() == Failing && last.everPassed, r.connectTimeout(ctx) == acceptTime:
+		return nil
+	}
+	return last.err
 }
 
 // connectTimeout returns how long the call of ctx may wait for a connection to the backend. A call without another
-// provider waits longer, because a slow backend is better than none, unless the checks have already timed out for
-// about acceptTime.
+// provider waits longer, because a slow backend is better than none, unless its connections have already timed
+// out for about acceptTime.
 func (r *route) connectTimeout(ctx context.Context) time.Duration {
 	last := r.checked.Load()
-	unresponsive := last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery))
+	unresponsive := last != nil && last.unresponsive
 	if inflight.HasAlternative(ctx) || unresponsive {
 		return failoverTime
 	}
 	return acceptTime
-}
-
-// checkTCP opens and closes a connection to the backend. A timeout becomes errConnectTimeout, unless it occurred in
-// the DNS lookup, whose own error is more useful.
-func (r *route) checkTCP(ctx context.Context) error {
-	var source netip.Addr
-	if r.perMember.Load() {
-		source = memberaddr.ForChecks
-	}
-
-	conn, err := r.dialFrom(ctx, source)
-	if _, lookupFailed := errors.AsType[*net.DNSError](err); err != nil && !lookupFailed && (os.IsTimeout(err) || ctx.Err() != nil) {
-		return errConnectTimeout
-	} else if err != nil {
-		return err
-	}
-	if r.ProxyProtocol {
-		_, _ = conn.Write(localProxyHeader())
-	}
-	_ = conn.Close()
-	select {
-	case <-r.dialFailed: //nolint:errcheck // discard a failure from before this check
-	default:
-	}
-	return nil
 }
 
 var (

@@ -79,7 +79,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		return err
 	}
 
-	rt.whole.Store(out.filter, nil)
+	rt.whole.Store(out.filter, conn.RemoteAddr())
 	defer rt.whole.Delete(out.filter)
 	call.SetDismiss(func() { go out.filter.goAway() })
 	if rt.draining.Load() { // since the call was admitted
@@ -161,9 +161,17 @@ func (r *route) greet(ctx context.Context) (net.Conn, []byte, error) {
 
 // dismissConnections asks the clients of whole gRPC connections to move to another provider. It does not block.
 func (r *route) dismissConnections() {
-	for responses := range r.whole.Range {
-		r.whole.Delete(responses)
-		go responses.(*filter).goAway()
+	r.dismissConnectionsTo(func(net.Addr) bool { return true })
+}
+
+// dismissConnectionsTo is like dismissConnections for those whose backend address matches.
+func (r *route) dismissConnectionsTo(matches func(remote net.Addr) bool) {
+	for responses, value := range r.whole.Range {
+		remote, _ := value.(net.Addr)
+		if matches(remote) {
+			r.whole.Delete(responses)
+			go responses.(*filter).goAway()
+		}
 	}
 }
 

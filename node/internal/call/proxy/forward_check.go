@@ -45,8 +45,12 @@ func (f *Forwards) Refusals(rule config.Passage) []health.Check {
 }
 
 // probe makes the call that tests a path, and returns nil if the provider accepts it.
-func probe(ctx context.Context, conn *grpc.ClientConn, service, protocol string) error {
-	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")))
+func probe(ctx context.Context, conn *grpc.ClientConn, service, protocol string, origin upstream.Origin) error {
+	value := backgroundValue
+	if origin == upstream.ByOperator {
+		value = requestedValue
+	}
+	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, value)))
 	defer cancel()
 
 	method := checkMethod(service, protocol == config.ProtocolGRPCApp)

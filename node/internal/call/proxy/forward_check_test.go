@@ -100,8 +100,8 @@ func TestChecksOfOneBackendAreLimited(t *testing.T) {
 		for range 2 * maxChecks {
 			checks.Go(func() {
 				// A check that waits for its turn may time out before it dials.
-				if message, code := r.Check(t.Context(), "db"); code != reason.ConnectTimeout && code != reason.CheckTimeout {
-					t.Errorf("got %q with the reason %q, want a timeout", message, string(code))
+				if got, _ := r.Check(t.Context(), "db"); got.Reason != reason.ConnectTimeout && got.Reason != reason.CheckTimeout {
+					t.Errorf("got %q with the reason %q, want a timeout", got.Error, string(got.Reason))
 				}
 			})
 		}

@@ -13,7 +13,7 @@ func TestCheckUsesTheRangeOfMemberAddresses(t *testing.T) {
 	l := listen(t)
 	rt := &route{Passage: config.Passage{Address: l.Addr().String()}, backend: new(backend)}
 	rt.perMember.Store(true)
-	if err := rt.checkTCP(t.Context()); err != nil {
+	if err := rt.connectAndClose(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := l.Accept()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/listening"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
@@ -31,12 +33,14 @@ import (
 // RoutesConfig is what [Routes] need of their node.
 type RoutesConfig struct {
 	Dial       Dialer
+	Resolve    Resolver      // may be nil
+	Listeners  ListenerTable // may be nil
 	Calls      *inflight.Tracker
 	MaxMessage int
 	Log        *slog.Logger
 	Spools     *SpoolDir // may be nil
 
-	// Changed is called when a backend becomes unhealthy or recovers.
+	// Changed is called when a backend becomes unhealthy or recovers, and when RouteStatus.Withdrawn changes.
 	Changed func(RouteStatus)
 }
 
@@ -75,13 +79,19 @@ type route struct {
 	listener   *Listener                   // replaces the backend if it is set
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
 	reached    atomic.Pointer[backendEnd]  // by the latest connection to the backend; nil if there was none
-	served     atomic.Uint64               // gRPC calls that the backend has completed, or connections that it has accepted
-	dialFailed chan error
-	checking   chan struct{}   // has an element for each test in progress
-	active     context.Context //nolint:containedctx // ends when the route is replaced or the node stops
+	served     atomic.Uint64               // gRPC calls that the backend has completed
+	firstCheck chan struct{}               // closed when the first check of a gRPC backend has ended, or the checks have stopped
+	checking   chan struct{}               // has an element for each test in progress
+	active     context.Context             //nolint:containedctx // ends when the route is replaced or the node stops
 	stopWatch  context.CancelFunc
-	whole      sync.Map // its keys are the response filters of whole gRPC connections
+	whole      sync.Map // the remote net.Addr of each whole gRPC connection, by its response filter
 	logged     rate.Sometimes
+
+	// These are for a TCP backend.
+	listeners ListenerTable
+	pollDue   chan struct{} // wakes watchTCP
+	tcpMu     sync.Mutex
+	tcp       tcpHealth
 }
 
 // application reports whether the route carries every service of its backend.
@@ -95,12 +105,19 @@ type RouteStatus struct {
 	Running int
 	Denied  string // space-separated IDs of the callers that it has recently denied
 
+	Withdrawn    bool        // the backend is unhealthy, and the node will notice its recovery without any calls
 	MostlyErrors bool        // of its recent calls
 	Reason       reason.Code // of Error
 }
 
 // NewRoutes returns an empty table.
 func NewRoutes(c RoutesConfig) *Routes {
+	if c.Listeners == nil {
+		c.Listeners = func(context.Context, string) (listening.State, netip.AddrPort) {
+			return listening.Unknown, netip.AddrPort{}
+		}
+	}
+
 	r := &Routes{config: c, listeners: map[string]*Listener{}}
 	r.running, r.stop = context.WithCancel(context.Background())
 	r.table.Store(&map[string]*route{})
@@ -169,7 +186,8 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
-		backend: &backend{address: rule.Address, budget: r.config.Calls.Budget()}, dialFailed: make(chan error, 1),
+		backend: &backend{address: rule.Address, budget: r.config.Calls.Budget()}, firstCheck: make(chan struct{}),
+		listeners: r.config.Listeners, pollDue: make(chan struct{}, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 		listener: r.listeners[rule.Service], active: ctx, limits: newLimits(rule, r.config.MaxMessage, r.config.Log),
 	}
@@ -180,9 +198,18 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		rt.backend.dial = detector.observe(rt.backend.dial)
 		r.watchers.Go(func() { rt.endCallsIfFrozen(ctx, detector) })
 	}
-	if !rule.NoHealthCheck {
-		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed, r.loopOf) })
+
+	switch {
+	case rule.NoHealthCheck:
+	case rule.TCP():
+		r.watchers.Go(func() { rt.watchTCP(ctx, r.config.Changed) })
+	default:
+		r.watchers.Go(func() { rt.watchGRPC(ctx, r.config.Changed, r.loopOf) })
 	}
+	if !rule.TCP() && rt.hasHostName() && r.config.Resolve != nil {
+		r.watchers.Go(func() { rt.followName(ctx, r.config.Resolve) })
+	}
+
 	if rt.listener == nil {
 		r.config.Log.Info("routing service to backend", "service", rule.Service, "backend", rule.Address)
 	}
@@ -203,6 +230,7 @@ func (r *Routes) Status() (list []RouteStatus) {
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
+	s.Withdrawn = checked.withdrawn()
 	s.Drain = r.draining.Load()
 	s.MemberAddress = r.perMember.Load()
 	s.Hold = time.Duration(r.hold.Load())

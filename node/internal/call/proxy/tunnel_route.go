@@ -52,17 +52,10 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 // openBackend connects to the backend for a new tunnel, and opens that.
 func (r *Routes) openBackend(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) (*socket, error) {
 	ctx := in.Context()
-	dialing, cancel := context.WithTimeout(ctx, rt.connectTimeout(ctx))
-	// A slow connection starts the health checks, even while this caller keeps waiting.
-	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
-	conn, err := rt.connect(dialing, caller, call.MemberAddress)
-	slow.Stop()
-	cancel()
+	conn, err := rt.connectTunnel(ctx, caller, call.MemberAddress)
 	if err != nil {
-		rt.noteDial(ctx, err)
 		return nil, r.unreachable(rt, in, err)
 	}
-	rt.served.Add(1)
 
 	s := newSocket(conn)
 	s.token = tokenOf(ctx)
@@ -171,12 +164,24 @@ func (s *socket) receiveRequests(in grpc.ServerStream, received chan<- error, re
 	}
 }
 
-// connect opens a connection to the route's listener or backend. For source, see [route.dialFrom].
-func (r *route) connect(ctx context.Context, caller pki.Member, source netip.Addr) (net.Conn, error) {
+// connectTunnel opens a client's connection to the route's listener or backend, and records the result in the backend's
+// health. For source, see [route.dialFrom].
+func (r *route) connectTunnel(ctx context.Context, caller pki.Member, source netip.Addr) (net.Conn, error) {
+	dialing, cancel := context.WithTimeout(ctx, r.tunnelTimeout(ctx))
+	defer cancel()
 	if r.listener != nil {
-		return r.listener.connect(ctx, caller)
+		return r.listener.connect(dialing, caller)
 	}
-	return r.dialFrom(ctx, source)
+
+	// A slow connection counts as a failure, even while this caller keeps waiting.
+	began := time.Now()
+	slow := time.AfterFunc(failoverTime, func() { r.noteDial(ctx, began, errConnectTimeout) })
+	conn, err := r.dialFrom(dialing, source)
+	slow.Stop()
+
+	err = dialFailure(dialing, err)
+	r.noteDial(ctx, began, err)
+	return conn, err
 }
 
 // dialFrom connects to the backend from a member address, or with the node's dialer if source is zero.
@@ -197,7 +202,7 @@ const (
 	tlvPeerRoles           = 0xE2
 )
 
-// localProxyHeader returns the header of a connection that the node makes for itself.
+// localProxyHeader returns the header of a connection that the node makes for a test.
 func localProxyHeader() []byte { return append([]byte(proxySignature), proxyLocal, 0, 0, 0) }
 
 // proxyHeader returns the header for a caller whose node connected from source to target.

@@ -142,7 +142,7 @@ func (u *Upstream) retest() {
 		if u.failure.Load() == nil {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {
-			checks := u.test(u.ctx)
+			checks := u.test(u.ctx, ByNode)
 			if last := u.failure.Load(); last != nil && checks != nil {
 				// Keep the earlier time, which says when a call or a user last needed the path.
 				u.remember(dated(checks, (*last)[0].Time))

@@ -43,7 +43,7 @@ type Config struct {
 	RolesCommand func(member pki.Chain, role string) string
 
 	// Probe makes the call that tests the path to a service, and returns nil if the provider accepts it.
-	Probe func(ctx context.Context, conn *grpc.ClientConn, service, protocol string) error
+	Probe func(ctx context.Context, conn *grpc.ClientConn, service, protocol string, origin Origin) error
 }
 
 // An Upstream is the connection that a forward uses with one version of its settings.

@@ -1,8 +1,8 @@
 // Package dialer finds and reaches other hosts. It owns the DNS cache, the addresses that the node
 // advertises, the dials of seed addresses, the rules for addresses that others ask the node to dial,
 // and the advice for a node that reaches no peer. Connections to peers start here, and are opened by
-// Options.Dial: directly, through NAT64 or to the proxy in outbound.proxy. Routes use Options.Dial without
-// this package.
+// Options.Dial: directly, through NAT64 or to the proxy in outbound.proxy. Connections to backends are always
+// direct.
 //
 // It must not keep connections, which the pool in package transport does, must not decide when a
 // seed is dialed, which the state machine does, and must not import another subsystem.
@@ -72,6 +72,7 @@ type Dialer struct {
 	Config
 	names          *dnsCache
 	untrustedNames *dnsCache                // names from joining nodes, so that they cannot displace the others
+	backendNames   *dnsCache                // likewise separate, so that the names of peers cannot displace them
 	reachTests     chan struct{}            // one value per test in flight
 	registration   atomic.Pointer[[]string] // the result of TokenAddresses
 	foreignSeed    rate.Sometimes           // limits the warnings about seed addresses
@@ -87,7 +88,7 @@ type Dialer struct {
 // New returns a Dialer. It starts no goroutines.
 func New(cfg Config) *Dialer {
 	return &Dialer{
-		Config: cfg, names: newDNSCache(cfg.Resolve), untrustedNames: newDNSCache(cfg.Resolve),
+		Config: cfg, names: newDNSCache(cfg.Resolve), untrustedNames: newDNSCache(cfg.Resolve), backendNames: newDNSCache(cfg.Resolve),
 		reachTests: make(chan struct{}, maxReachTests), foreignSeed: rate.Sometimes{Interval: 10 * time.Minute},
 		nat64: nat64.New(nat64.Config{HasRoute: cfg.HasRoute, Resolve: cfg.Resolve, Hosts: cfg.Hosts}),
 	}
@@ -102,6 +103,7 @@ func (d *Dialer) Hooks() driver.Hooks {
 func (d *Dialer) Close() {
 	d.names.cancel()
 	d.untrustedNames.cancel()
+	d.backendNames.cancel()
 	d.nat64.Close()
 }
 

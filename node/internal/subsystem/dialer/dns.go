@@ -58,6 +58,13 @@ func SystemResolver(ctx context.Context, host string) ([]netip.Addr, error) {
 // expand returns the IP addresses and port that host:port stands for, in random order. The system
 // would sort the nearest first, which is this node itself if many nodes share the name.
 func (c *dnsCache) expand(ctx context.Context, address string) ([]string, error) {
+	addresses, err := c.expandInOrder(ctx, address)
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	return addresses, err
+}
+
+// expandInOrder is like expand, but keeps the resolver's order.
+func (c *dnsCache) expandInOrder(ctx context.Context, address string) ([]string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -69,9 +76,7 @@ func (c *dnsCache) expand(ctx context.Context, address string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	addresses := lists.Map(found, func(a netip.Addr) string { return net.JoinHostPort(a.String(), port) })
-	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
-	return addresses, nil
+	return lists.Map(found, func(a netip.Addr) string { return net.JoinHostPort(a.String(), port) }), nil
 }
 
 // find returns the addresses of a host. It waits for a lookup until ctx ends. If an earlier answer is cached,

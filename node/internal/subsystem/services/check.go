@@ -5,13 +5,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -61,9 +59,8 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 
 	for i, r := range routes {
 		start(func() {
-			routes[i].Error, routes[i].Reason = s.Routes.Check(ctx, r.Service)
-			if routes[i].Error != "" && r.Health != string(proxy.Unhealthy) {
-				routes[i].Health = string(proxy.Failing)
+			if tested, ok := s.Routes.Check(ctx, r.Service); ok {
+				routes[i] = routeOf(tested)
 			}
 		})
 	}
@@ -115,27 +112,9 @@ func (s *Services) offeredProtocol(ctx context.Context, selector string) string 
 	return ""
 }
 
-// ConfirmBackends returns the routes after testing those whose health is unknown. It skips a backend
-// that has passed before, because many TCP servers log or count every connection.
+// ConfirmBackends returns the routes for a readiness probe; see [proxy.Routes.Confirm].
 func (s *Services) ConfirmBackends(ctx context.Context) []report.Rule {
-	var p report.Picture
-	s.Describe(&p)
-	for i, r := range p.Routes {
-		if confirmedAddress, _ := s.confirmed.Load(r.Service); confirmedAddress == r.Address || r.Health != string(proxy.Unchecked) {
-			continue
-		}
-		p.Routes[i].Error, p.Routes[i].Reason = s.Routes.Check(ctx, r.Service)
-		if p.Routes[i].Error == "" {
-			s.confirmed.Store(r.Service, r.Address)
-		}
-	}
-	return p.Routes
-}
-
-// ApplyRoutes replaces the routes, whose backends must then be confirmed again.
-func (s *Services) ApplyRoutes(routes []config.Passage, grace time.Duration) {
-	s.Routes.Apply(routes, grace)
-	s.confirmed.Clear()
+	return lists.Map(s.Routes.Confirm(ctx), routeOf)
 }
 
 // RolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a

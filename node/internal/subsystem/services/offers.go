@@ -22,18 +22,20 @@ const (
 	restoreEvery  = time.Second
 )
 
+// healthFlags has OfferUnhealthy or OfferDown for each route or registered service that is unhealthy.
+type healthFlags map[string]view.OfferFlags
+
 // Offers returns the services that the node advertises with the given routes, sorted by name.
 func (s *Services) Offers(routes []config.Passage) []view.Offer {
 	routes = slices.Clip(routes)
 	for service := range s.listeners {
 		routes = append(routes, config.Passage{Service: service, Protocol: config.ProtocolTCP})
 	}
-	return OffersOf(s.Registered.Names(), routes, s.withdrawn)
+	return OffersOf(s.Registered.Names(), routes, s.unhealthy)
 }
 
-// OffersOf is like [Services.Offers] for a node with the given registered services. unhealthy names the
-// withdrawn ones and the withdrawn routes.
-func OffersOf(registered []string, routes []config.Passage, unhealthy map[string]bool) (offers []view.Offer) {
+// OffersOf is like [Services.Offers] for a node with the given registered services.
+func OffersOf(registered []string, routes []config.Passage, unhealthy healthFlags) (offers []view.Offer) {
 	var gzip view.OfferFlags
 	if encoding.GetCompressor("gzip") != nil {
 		gzip = view.OfferGzip
@@ -41,11 +43,7 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 
 	for _, name := range registered {
 		// A probe does not add OfferChecked, which would make callers send a header that only routes use.
-		o := view.Offer{Name: name, Flags: gzip}
-		if unhealthy[name] {
-			o.Flags |= view.OfferUnhealthy
-		}
-		offers = append(offers, o)
+		offers = append(offers, view.Offer{Name: name, Flags: gzip | unhealthy[name]})
 	}
 
 	for _, r := range routes {
@@ -62,8 +60,10 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 		if r.Balance == config.BalanceConnection {
 			o.Flags |= view.OfferConnections
 		}
-		if unhealthy[r.Service] || r.Drain {
+		if r.Drain {
 			o.Flags |= view.OfferUnhealthy
+		} else {
+			o.Flags |= unhealthy[r.Service]
 		}
 		offers = append(offers, o)
 	}
@@ -77,42 +77,46 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 	unhealthy := s.notServing()
 	for _, r := range s.Routes.Status() {
-		if r.Health == proxy.Unhealthy {
-			unhealthy[r.Service] = true
+		switch {
+		case r.Withdrawn:
+			unhealthy[r.Service] = view.OfferUnhealthy
+		case r.Health == proxy.Unhealthy:
+			unhealthy[r.Service] = view.OfferDown
 		}
+
 		// A draining route is advertised as unhealthy anyway, so its changes cost no member record and need not wait. Its
 		// backend's state is then advertised by the reload that undoes the drain.
-		if r.Drain && unhealthy[r.Service] {
-			s.withdrawn[r.Service] = true
+		if r.Drain && unhealthy[r.Service] != 0 {
+			s.unhealthy[r.Service] = unhealthy[r.Service]
 		} else if r.Drain {
-			delete(s.withdrawn, r.Service)
+			delete(s.unhealthy, r.Service)
 		}
 	}
 
 	if machine == nil { // the node is not a member yet, and its first record will have the change
-		s.withdrawn = unhealthy
+		s.unhealthy = unhealthy
 		return
 	}
-	if s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.withdrawn) {
+	if s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.unhealthy) {
 		return
 	}
 
 	due := s.changedAt.Add(withdrawEvery)
-	for service := range s.withdrawn {
-		if !unhealthy[service] {
+	for service, flags := range s.unhealthy {
+		if unhealthy[service] != flags {
 			due = s.changedAt.Add(restoreEvery)
 		}
 	}
 
 	if !now.Before(due) {
-		before := s.withdrawn
-		s.withdrawn, s.changedAt = unhealthy, now
+		before := s.unhealthy
+		s.unhealthy, s.changedAt = unhealthy, now
 		err := s.Advertise(now, machine)
 		if err == nil {
 			return
 		}
 		s.Log.Warn("failed to advertise the health of backends", "error", err)
-		s.withdrawn = before
+		s.unhealthy = before
 		due = now.Add(withdrawEvery)
 	}
 

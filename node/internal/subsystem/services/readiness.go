@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
 )
 
 // pollEvery is the pause between two polls of a registered service.
@@ -82,13 +83,13 @@ func (s *Services) poll(service string, probe *readiness.Probe) {
 	s.Loop.Post(s.AdvertiseHealth)
 }
 
-// notServing returns the registered services whose last poll reported NOT_SERVING, as a new set.
-func (s *Services) notServing() map[string]bool {
-	names := map[string]bool{}
+// notServing returns the registered services whose last poll reported NOT_SERVING, as a new map.
+func (s *Services) notServing() healthFlags {
+	flags := healthFlags{}
 	for name, probe := range s.Probes {
 		if !probe.Serving() {
-			names[name] = true
+			flags[name] = view.OfferUnhealthy
 		}
 	}
-	return names
+	return flags
 }

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/listening"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
@@ -52,7 +54,13 @@ type Config struct {
 	Standalone bool
 	Patient    bool
 	Listen     func(network, address string) (net.Listener, error)
-	Dial       transport.Dialer
+
+	// DialBackend connects to host:port, and ResolveBackend returns the addresses that it would try.
+	DialBackend    transport.Dialer
+	ResolveBackend proxy.Resolver
+
+	// Listeners is [listening.TCP], or nil if DialBackend may use another network than this host's.
+	Listeners func([]netip.AddrPort) (listening.State, netip.AddrPort)
 
 	// Advertise updates the node's member record.
 	Advertise driver.Operation
@@ -96,7 +104,6 @@ type Services struct {
 	Forwards *proxy.Forwards
 
 	balancers sync.Map     // a set of *tracked
-	confirmed sync.Map     // by service, the address of the backend that last passed ConfirmBackends
 	memory    atomic.Int64 // for calls; see SetMemory
 
 	mu    sync.Mutex
@@ -111,8 +118,8 @@ type Services struct {
 
 	// Owned by the event loop.
 	listeners map[string]*proxy.Listener
-	withdrawn map[string]bool // routes and registered services that the member record lists as unhealthy
-	changedAt time.Time       // of withdrawn
+	unhealthy healthFlags // as in the member record
+	changedAt time.Time   // of unhealthy
 	recheck   *time.Timer
 }
 
@@ -123,7 +130,7 @@ func New(cfg Config) *Services {
 	s.lists = map[string]config.AllowList{}
 	s.listeners = map[string]*proxy.Listener{}
 	s.watches = map[watchKey]*watch{}
-	s.withdrawn = map[string]bool{}
+	s.unhealthy = healthFlags{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 
 	if err := flowctl.Check(); err != nil {
@@ -145,7 +152,8 @@ func New(cfg Config) *Services {
 
 	spools := proxy.NewSpoolDir(s.Dir, s.Log)
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
-		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend, Spools: spools,
+		Dial: s.dialBackend, Resolve: s.ResolveBackend, Listeners: s.findListener,
+		Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend, Spools: spools,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.listen, Network: network{s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"syscall"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/listening"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 )
@@ -22,12 +24,12 @@ func (s *Services) listen(_, address string) (net.Listener, error) {
 	return sockfile.ListenForward(address, s.Listen)
 }
 
-// dialBackend connects to the backend of a route. It passes a TCP address to Options.Dial, and connects to a Unix
+// dialBackend connects to the backend of a route. It passes a TCP address to DialBackend, and connects to a Unix
 // socket itself, retrying while the socket's accept queue is full.
 func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, error) {
 	route := config.Passage{Address: address}
 	if route.Socket() == "" {
-		return s.Dial(ctx, address)
+		return s.DialBackend(ctx, address)
 	}
 	for ; ; time.Sleep(backlogPause) {
 		if err := sockfile.CheckBackends(s.Dir, route); err != nil { // a symbolic link may now lead to the admin socket
@@ -37,6 +39,18 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 			return conn, err
 		}
 	}
+}
+
+// findListener implements [proxy.ListenerTable] for the addresses of dialBackend.
+func (s *Services) findListener(ctx context.Context, address string) (listening.State, netip.AddrPort) {
+	route := config.Passage{Address: address}
+	switch {
+	case route.Socket() == "" && s.Listeners != nil:
+		return s.Listeners(s.ResolveBackend(ctx, address))
+	case route.Socket() != "" && sockfile.CheckBackends(s.Dir, route) == nil:
+		return listening.Unix(route.Socket()), netip.AddrPort{}
+	}
+	return listening.Unknown, netip.AddrPort{}
 }
 
 // CheckMemberAddresses returns an error if a route asks for member addresses, and the node cannot connect from them.

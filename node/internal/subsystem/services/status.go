@@ -4,6 +4,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 )
 
@@ -12,10 +13,7 @@ func (s *Services) Describe(p *report.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	p.Unlisted = Unlisted(s.Settings())
 	for _, r := range s.Routes.Status() {
-		p.Routes = append(p.Routes, report.Rule{
-			Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
-			Reason: r.Reason,
-		})
+		p.Routes = append(p.Routes, routeOf(r))
 	}
 	for _, f := range s.Forwards.Status() {
 		p.Forwards = append(p.Forwards, report.Rule{
@@ -27,6 +25,13 @@ func (s *Services) Describe(p *report.Picture) {
 	// The statistics are read last, so that they count every call that a route accepted before it was listed as draining.
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
+	}
+}
+
+func routeOf(r proxy.RouteStatus) report.Rule {
+	return report.Rule{
+		Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
+		Reason: r.Reason,
 	}
 }
 
