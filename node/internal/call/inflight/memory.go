@@ -275,6 +275,9 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 		t.mu.Lock()
 		abort, ok := s.call.markAborted(errMemory)
 		t.mu.Unlock()
+		if ok && s.call.inherited.Load() {
+			t.shedInherited.Add(1)
+		}
 		if ok {
 			abort()
 			calls++

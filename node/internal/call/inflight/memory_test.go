@@ -247,3 +247,26 @@ func TestCallThatHoldsLittleIsSpared(t *testing.T) {
 		}
 	})
 }
+
+// A restart reports the calls that the node ends for lack of memory: all of them before the replacement, and afterward those
+// that continue a tunnel.
+func TestShedCallsAreCounted(t *testing.T) {
+	withFixture(t, true, func(s *fixture) {
+		fresh := s.open(workload{calls: 20, size: testWindow, stalled: true})
+		if got, want := s.tracker.ShedCount(), int(fresh.aborted.Load()); want == 0 || got != want || s.tracker.ShedInherited() != 0 {
+			s.Errorf("got %d calls and %d inherited ones, want %d and none", got, s.tracker.ShedInherited(), want)
+		}
+
+		before := s.tracker.ShedCount()
+		s.tracker.mu.Lock()
+		for call := range fresh.conn.tracked {
+			call.SetInherited(true)
+		}
+		s.tracker.mu.Unlock()
+		s.heap.Add(testLimit / 2)
+		time.Sleep(time.Second)
+		if got, want := s.tracker.ShedInherited(), int(fresh.aborted.Load())-before; want == 0 || got != want {
+			s.Errorf("got %d inherited calls, want %d", got, want)
+		}
+	})
+}

@@ -86,6 +86,12 @@ func (c *Call) SetPausable(pausable bool) {
 // A provider that has just restarted answers only once it has caught up.
 func (c *Call) SetOpening() { c.opening.Store(true) }
 
+// SetInherited records whether the call continues a tunnel of the previous program.
+func (c *Call) SetInherited(inherited bool) { c.inherited.Store(inherited) }
+
+// ShedInherited returns how many of those calls the tracker has ended to free memory.
+func (t *Tracker) ShedInherited() int { return int(t.shedInherited.Load()) }
+
 // PausingPeers returns the peer of each tunnel of a side that can pause and has yet to. It is zero if the tunnel has none.
 func (t *Tracker) PausingPeers(side Side) (peers []pki.ID) {
 	t.mu.Lock()

@@ -70,17 +70,18 @@ type Config struct {
 
 // A Tracker holds the calls of one node. It is safe for concurrent use.
 type Tracker struct {
-	config      Config
-	memory      atomic.Int64
-	calls       atomic.Int64      // of all connections
-	held        atomic.Int64      // calls in Config.AwaitRecords
-	refusals    atomic.Int64      // of header claims, since the last report
-	shedCount   atomic.Int64      // see ShedCount
-	watching    atomic.Bool       // a memory check is scheduled or running
-	unexplained int               // checks in a row; see maxUnexplained
-	unmatched   [sides]failureLog // see LogUnmatched
-	drains      drain.Announcer
-	pausing     [sides]signal // see Pause
+	config        Config
+	memory        atomic.Int64
+	calls         atomic.Int64      // of all connections
+	held          atomic.Int64      // calls in Config.AwaitRecords
+	refusals      atomic.Int64      // of header claims, since the last report
+	shedCount     atomic.Int64      // see ShedCount
+	shedInherited atomic.Int64      // see ShedInherited
+	watching      atomic.Bool       // a memory check is scheduled or running
+	unexplained   int               // checks in a row; see maxUnexplained
+	unmatched     [sides]failureLog // see LogUnmatched
+	drains        drain.Announcer
+	pausing       [sides]signal // see Pause
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
@@ -293,9 +294,10 @@ type Call struct {
 
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
-	pausable atomic.Bool            // see SetPausable
-	opening  atomic.Bool            // see SetOpening
-	dismiss  atomic.Pointer[func()] // see SetDismiss
+	pausable  atomic.Bool            // see SetPausable
+	inherited atomic.Bool            // see SetInherited
+	opening   atomic.Bool            // see SetOpening
+	dismiss   atomic.Pointer[func()] // see SetDismiss
 
 	// Set by the goroutine that calls End.
 	by              Party

@@ -14,10 +14,18 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// maxSpoolFiles limits the total size of a node's spool files, in bytes.
-const maxSpoolFiles = 1 << 30
+const (
+	// maxSpoolFiles limits the total size of a node's spool files, in bytes.
+	maxSpoolFiles = 1 << 30
 
-var errSpoolFilesFull = fmt.Errorf("the files of paused connections have reached their limit of %d MiB", maxSpoolFiles>>20)
+	// Spool files leave diskReserve bytes free for the node's state and its handover, or half of a smaller disk.
+	diskReserve = 256 << 20
+)
+
+var (
+	errSpoolFilesFull = fmt.Errorf("the files of paused connections have reached their limit of %d MiB", maxSpoolFiles>>20)
+	errDiskLow        = errors.New("the disk of the data directory is nearly full")
+)
 
 // A SpoolDir holds the data of paused tunnels while memory is scarce. It is safe for concurrent use. With a nil SpoolDir,
 // that data stays in memory.
@@ -34,6 +42,18 @@ type SpoolDir struct {
 // NewSpoolDir returns a SpoolDir whose files are in a private directory.
 func NewSpoolDir(path string, log *slog.Logger) *SpoolDir {
 	return &SpoolDir{path: path, log: log, logged: rate.Sometimes{First: 1, Interval: logEvery}}
+}
+
+// reserve adds size to the bytes in use, or returns why there is no capacity for them.
+func (d *SpoolDir) reserve(size int64) error {
+	if free, total := diskSpace(d.path); total > 0 && free-size < min(diskReserve, total/2) {
+		return errDiskLow
+	}
+	if d.used.Add(size) > maxSpoolFiles {
+		d.used.Add(-size)
+		return errSpoolFilesFull
+	}
+	return nil
 }
 
 func (d *SpoolDir) logFailure(err error) {
@@ -91,11 +111,10 @@ func (d *SpoolDir) inherit(file *os.File, extent spoolExtent) *spoolFile {
 // add appends all of data, or none.
 func (f *spoolFile) add(data []byte) error {
 	size := int64(len(data))
-	err := errSpoolFilesFull
-	if f.dir.used.Add(size) <= maxSpoolFiles {
-		err = f.writeAt(data, f.End)
+	if err := f.dir.reserve(size); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := f.writeAt(data, f.End); err != nil {
 		f.dir.used.Add(-size)
 		return err
 	}

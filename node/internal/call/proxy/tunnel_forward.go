@@ -228,6 +228,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 		}
 	}
 	s.settle(handover.Continued)
+	s.call.SetInherited(s.inherited != nil)
 	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
 }
 

@@ -36,6 +36,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 
 	s.call = call
 	s.spoolDir = r.config.Spools
+	call.SetInherited(s.inherited != nil)
 	s.pausable = s.token != ""
 	call.SetPausable(s.pausable && s.canHandOver())
 	err = rt.splice(s, in, abort)

@@ -42,6 +42,9 @@ const (
 	// continueTime is how long g2g restart waits for the paused connections, which usually continue within a round trip.
 	continueTime = 5 * time.Second
 
+	// overloadTime is how long the node may take to notice that the continued connections exceed its memory.
+	overloadTime = 2 * time.Second
+
 	saveTimeout = 30 * time.Second
 	callPoll    = 10 * time.Millisecond
 )
@@ -250,5 +253,12 @@ func (r *Restarter) Await(ctx context.Context, id string) (handover.Outcomes, er
 	defer cancel()
 	for r.Sockets.Unsettled() > 0 && chans.Sleep(ctx, callPoll) {
 	}
-	return r.Sockets.Outcomes(), nil
+
+	// Spools that have found no space on disk can overload the node once the new streams have filled their windows.
+	if !r.Calls.Budget().CanKeep(0) {
+		chans.Sleep(ctx, overloadTime)
+	}
+	outcomes := r.Sockets.Outcomes()
+	outcomes.Reset += r.Calls.ShedInherited()
+	return outcomes, nil
 }
