@@ -120,7 +120,10 @@ func (n *Instance) pause() {
 // otherwise wait for the other. It repeats, because a provider can return at any time.
 func (n *Instance) showRecords(ctx context.Context) {
 	for chans.Sleep(ctx, showRecordsEvery) {
-		providers := n.Services.Calls.Providers()
+		providers := n.Services.Calls.AwaitedProviders()
+		if len(providers) == 0 {
+			continue
+		}
 		n.Loop.Offer(func(now time.Time, m *gossip.Machine) {
 			if m != nil {
 				m.ShowRecords(now, providers)

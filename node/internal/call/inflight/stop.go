@@ -40,14 +40,14 @@ func (t *Tracker) Forwarded() (calls int) {
 	return calls
 }
 
-// Providers returns the providers of the calls through forwards that are running, each once.
-func (t *Tracker) Providers() []pki.ID {
+// AwaitedProviders returns the providers of the calls through forwards that cannot pause, each once.
+func (t *Tracker) AwaitedProviders() []pki.ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	providers := map[pki.ID]bool{}
 	for conn := range t.conns {
 		for call := range conn.tracked {
-			if call.rule.side == Client && !call.peer.IsZero() {
+			if call.rule.side == Client && !call.peer.IsZero() && !call.pausable.Load() {
 				providers[call.peer] = true
 			}
 		}
