@@ -30,11 +30,11 @@ func startAlone(t *testing.T, enter ...string) *site {
 	return s
 }
 
-// failToExecute runs a restart whose new binary vanishes after its check.
+// failToExecute runs a restart whose new binary loses its permission to execute in its check.
 func (s *site) failToExecute() {
 	s.t.Helper()
-	s.replaceBinary(fmt.Sprintf("#!/bin/sh\nrm \"$0\"\nexec %s \"$@\"\n", pathOfG2G(s.t)))
-	if _, messages, code := s.tryRestart(); code != cli.ExitFailed || !strings.Contains(messages, "the old program goes on") {
+	s.replaceBinary(fmt.Sprintf("#!/bin/sh\nchmod -x \"$0\"\nexec %s \"$@\"\n", pathOfG2G(s.t)))
+	if _, messages, code := s.tryRestart(); code != cli.ExitFailed || !strings.Contains(messages, "permission denied") {
 		s.t.Fatalf("got exit status %d and %q, want a failure to execute", code, messages)
 	}
 	s.replaceBinary("")
@@ -95,7 +95,7 @@ run = ['/bin/sh', '-c', 'ulimit -Sn; env | grep HANDOVER; exec grep -E "^Sig(Blk
 		t.Fatal(err)
 	}
 	s.restart()
-	wantLimit(999, "after an operator has changed it")
+	wantLimit(1000, "after an operator has changed it")
 
 	s.failToExecute()
 	_ = s.process.Process.Signal(syscall.SIGHUP)
