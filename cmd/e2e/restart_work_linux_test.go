@@ -356,8 +356,8 @@ func (c *runningCommand) finish(reason string) (output []byte, cut int) {
 	if c.Wait() == nil {
 		return output, 0
 	}
-	if said := string(output[max(0, len(output)-1000):]) + c.messages.String(); !strings.Contains(said, reason) {
-		c.t.Errorf("%v: got %q, want the reason %q", c.Args[1:], said, reason)
+	if !strings.Contains(string(output)+c.messages.String(), reason) { // a query prints the errors of handlers as answers
+		c.t.Errorf("%v: got %.200q and %q, want the reason %q", c.Args[1:], output, c.messages.String(), reason)
 	}
 	return output, 1
 }

@@ -72,6 +72,16 @@ func stoppedError(dir string) *cli.Failure {
 	return &cli.Failure{Why: stopStatus{status.Newf(codes.Unavailable, "the node in %s has stopped", dir)}, Code: cli.ExitUnreachable}
 }
 
+// IfStopped returns err, with a hint that states the consequence if the node has stopped or restarted during the call.
+func IfStopped(err error, hint string) error {
+	if !errors.Is(err, ErrStopped) {
+		return err
+	}
+	f := cli.Explain(err)
+	f.Hint = hint
+	return &f
+}
+
 // isLocalFailure reports whether a call has failed because the local node has stopped or hangs.
 func isLocalFailure(err error) bool { return errors.Is(err, ErrStopped) || errors.Is(err, errTimedOut) }
 

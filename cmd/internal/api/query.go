@@ -121,7 +121,7 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	switch code := status.Code(err); {
 	case result != nil:
 		return queryViewOf(result), nil
-	case errors.Is(err, errTimedOut):
+	case errors.Is(err, errTimedOut), code == codes.Aborted:
 		return cutOffView(answers), err
 	case ctx.Err() != nil:
 		return cutOffView(answers), context.Cause(ctx)

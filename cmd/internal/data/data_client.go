@@ -3,12 +3,8 @@ package data
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -104,13 +100,10 @@ func (c nodeData) Export(
 
 // exportError explains why the stream of an export has ended early.
 func (c nodeData) exportError(ctx context.Context, err error) error {
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
-	case errors.Is(err, io.EOF), status.Code(err) == codes.Unavailable:
-		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
 	}
-	return err
+	return api.IfStopped(err, "the export is incomplete; the node may be restarting, so try again")
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
@@ -161,7 +154,7 @@ func (l *nodeLoad) send(request *adminpb.LoadDataRequest) error {
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
 	}
-	return err
+	return api.IfStopped(err, "nothing was loaded; the node may be restarting, so try again")
 }
 
 // Commit sends the remaining samples, asks the node to commit, and returns its result.
