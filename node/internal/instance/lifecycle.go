@@ -93,7 +93,12 @@ func (n *Instance) shutdown() {
 	n.Events.Trail.Close()
 	n.Events.Ring.Close() // ends the event streams
 	n.Life.AwaitHolds()   // before the admin socket closes, because g2g leave takes that as the end
-	if n.adminServer != nil {
+
+	switch {
+	case n.adminServer == nil:
+	case n.restarter.Begun(): // the commands have ended, and the peers are waiting
+		ports.CloseSoon(n.adminServer)
+	default:
 		ports.Close(n.adminServer)
 	}
 }

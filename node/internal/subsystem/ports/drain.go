@@ -46,6 +46,13 @@ func AwaitNone(ctx context.Context, count func() int) {
 // Close stops a server that carries no calls of applications.
 func Close(s Server) { Drain(context.Background(), s, func() int { return 0 }, func() {}) }
 
+// CloseSoon is like Close, but gives a client that does not read only a moment.
+func CloseSoon(s Server) {
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	Drain(expired, s, func() int { return 1 }, func() {})
+}
+
 // Drain makes s refuse new calls, and returns as soon as none is running. If some remain when ctx is done, it calls cut,
 // which should end them with a status. It then closes their connections, and does not wait for their handlers.
 func Drain(ctx context.Context, s Server, running func() int, cut func()) {

@@ -36,6 +36,9 @@ const (
 	// maxPauseTime limits how long the tunnels of one side may take to pause. Patient callers wait a little longer.
 	maxPauseTime = 8 * time.Second
 
+	// deliveryTime lets the responses of the last calls reach their callers before the overdue calls are cut.
+	deliveryTime = PauseTime / 4
+
 	// AcceptedTime lets the connections that were accepted just before their port was handed over begin their first call.
 	AcceptedTime = 100 * time.Millisecond
 
@@ -121,12 +124,15 @@ type Restarter struct {
 	canceled atomic.Bool
 
 	// These are written only in the steps of the restart, which follow each other.
-	cutHandlers int
-	state       state // for the next program
+	overdueCalls func() int // counts the running calls that have outlasted stop.timeout
+	cutHandlers  int
+	state        state // for the next program
 }
 
 // New returns the restarter of a node.
-func New(cfg Config) *Restarter { return &Restarter{Config: cfg} }
+func New(cfg Config) *Restarter {
+	return &Restarter{Config: cfg, overdueCalls: func() int { return 0 }}
+}
 
 // Restart checks the next program, and starts the restart in the background. If it fails, nothing has changed.
 func (r *Restarter) Restart() (report.Restart, error) {
@@ -195,7 +201,8 @@ func (r *Restarter) run(ctx context.Context, plan report.Restart) {
 
 // Pause asks the tunnels of one side to pause. It returns a context that ends when the remaining calls must be cut, which is
 // grace after the last of those tunnels. On a busy host or a slow path, they can need longer than peers wait for a verdict,
-// but a lost session is worse than that. A tunnel whose peer is silent gets only PauseTime.
+// but a lost session is worse than that. A tunnel whose peer is silent gets only PauseTime. Calls that have outlasted
+// stop.timeout, such as endless streams, do not extend the pause.
 func (r *Restarter) Pause(side inflight.Side, grace time.Duration) (context.Context, context.CancelFunc) {
 	r.Calls.Pause(side)
 	ctx, cancel := context.WithTimeout(context.Background(), maxPauseTime)
@@ -206,13 +213,19 @@ func (r *Restarter) Pause(side inflight.Side, grace time.Duration) (context.Cont
 
 	go func() {
 		defer cancel()
-		for last := began; chans.Sleep(ctx, callPoll); {
+		lastTunnel, lastWork := began, began
+		for chans.Sleep(ctx, callPoll) {
 			peers := r.Calls.PausingPeers(side)
 			if slices.ContainsFunc(peers, responds) {
-				last = time.Now()
+				lastTunnel = time.Now()
 			}
+			if len(peers) > 0 || !r.hasOnlyOverdueCalls() {
+				lastWork = time.Now()
+			}
+
 			mayYetRespond := len(peers) > 0 && time.Since(began) < PauseTime
-			if time.Since(last) >= grace && !mayYetRespond {
+			isOver := time.Since(lastTunnel) >= grace || time.Since(lastWork) >= deliveryTime
+			if isOver && !mayYetRespond {
 				return
 			}
 		}

@@ -49,11 +49,14 @@ func (r *Restarter) finishWork(ctx context.Context, plan report.Restart) bool {
 	}
 	r.Withdraw(waiting)
 	r.awaitLongWork(waiting, edges.Wait)
+	if waiting.Err() != nil {
+		r.overdueCalls = r.Calls.WatchUnpausable()
+	}
 
-	// Work that has only just begun gets PauseTime even after the deadline, like a call.
+	// The work may have only just begun, so it gets PauseTime even after the deadline.
 	r.DeferQueries()
 	r.Program.DeferMemberEvents()
-	took := awaitFor(ctx, max(time.Until(deadline), PauseTime), func() int { return r.handlers() + r.Queries.Len() })
+	took := awaitFor(ctx, max(time.Until(deadline), PauseTime), func() int { return r.handlers() + r.Queries.Len() + r.overdueCalls() })
 	if took >= shortWait {
 		r.awaitLongWork(waiting, edges.Wait)
 	}
@@ -111,6 +114,12 @@ func awaitFor(ctx context.Context, timeout time.Duration, running func() int) ti
 func awaitNone(ctx context.Context, running func() int) {
 	for running() > 0 && chans.Sleep(ctx, callPoll) {
 	}
+}
+
+// hasOnlyOverdueCalls reports whether calls are running that cannot pause, and all of them have used up their time.
+func (r *Restarter) hasOnlyOverdueCalls() bool {
+	overdue := r.overdueCalls()
+	return overdue > 0 && r.Calls.WatchUnpausable()() <= overdue
 }
 
 // Losses returns and logs what the restart has cut before the node stops.
