@@ -93,8 +93,11 @@ func Unix(path string) State {
 	}
 
 	// Compare files instead of paths, because the server may have bound a relative path, or one in another mount.
-	device := uint64(stat.Dev)                                                                              //nolint:unconvert // its type depends on the architecture
-	file := socketFile{Inode: uint32(stat.Ino), Device: unix.Major(device)<<minorBits | unix.Minor(device)} //nolint:gosec // the kernel truncates it too
+	device := uint64(stat.Dev) //nolint:unconvert // its type depends on the architecture
+	file := socketFile{
+		Inode:  uint32(stat.Ino), //nolint:gosec // the kernel truncates it too
+		Device: unix.Major(device)<<minorBits | unix.Minor(device),
+	}
 
 	state := Absent
 	err = dump(unixRequest{Family: unix.AF_UNIX, States: onlyListeners, Show: unixShowFile}, func(s unixSocket, attributes []byte) {
@@ -114,7 +117,7 @@ func dump[Socket any](request any, found func(s Socket, attributes []byte)) erro
 	if err != nil {
 		return err
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }()
 
 	if err := send(fd, request); err != nil {
 		return err

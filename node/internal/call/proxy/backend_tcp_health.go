@@ -43,7 +43,7 @@ func (h *tcpHealth) polled(now time.Time, state listening.State) {
 		h.confirmed = true
 		// A failure beside a listener has another cause, such as a firewall, so only a connection can end it.
 		if before == listening.Absent {
-			h.recover()
+			h.clearFailure()
 		}
 	case listening.Absent:
 		if h.visible && h.err == nil {
@@ -52,7 +52,7 @@ func (h *tcpHealth) polled(now time.Time, state listening.State) {
 	case listening.Unknown:
 		h.visible = false
 		if errors.Is(h.err, errNoListener) {
-			h.recover()
+			h.clearFailure()
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (h *tcpHealth) dialed(began, now time.Time, err error) {
 	}
 	h.confirmed = true
 	h.connectTime = min(now.Sub(began), failoverTime-trialTime)
-	h.recover()
+	h.clearFailure()
 }
 
 func (h *tcpHealth) fail(now time.Time, err error) {
@@ -80,7 +80,7 @@ func (h *tcpHealth) fail(now time.Time, err error) {
 	h.err = err
 }
 
-func (h *tcpHealth) recover() {
+func (h *tcpHealth) clearFailure() {
 	h.err = nil
 	h.silentSince = time.Time{}
 	h.silentFor = 0
