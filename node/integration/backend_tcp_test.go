@@ -41,6 +41,7 @@ type replica struct {
 	number   byte
 	at       placement
 	down     atomic.Bool
+	hidden   atomic.Bool  // it has moved behind NAT rules
 	dials    atomic.Int32 // including those that fail
 	accepted atomic.Int32
 }
@@ -55,7 +56,7 @@ func (r *replica) configure(tn *testNode) {
 
 func (r *replica) table(addresses []netip.AddrPort) (listening.State, netip.AddrPort) {
 	switch {
-	case r.at == sameHost && !r.down.Load():
+	case r.at == sameHost && !r.down.Load() && !r.hidden.Load():
 		return listening.Present, addresses[0]
 	case r.at == sameHost, r.at == throughNAT:
 		return listening.Absent, netip.AddrPort{}
@@ -253,6 +254,19 @@ func TestTableOfListenersReplacesConnections(t *testing.T) {
 		if dials := r.dials.Load(); dials != 0 {
 			t.Errorf("got %d connections, want 0", dials)
 		}
+	})
+}
+
+// A backend whose listener the node has seen gets connections again even if it returns behind NAT rules.
+func TestTCPBackendReturnsUnseen(t *testing.T) {
+	runReplicas(t, 2, sameHost, func(s *replicaSet) {
+		r := s.replicas[0]
+		r.down.Store(true)
+		s.waitFor(20*time.Second, "the route is withdrawn", func() bool { return len(s.caller.Serving("db")) == 1 })
+
+		r.hidden.Store(true)
+		r.down.Store(false)
+		s.waitFor(40*time.Second, "it gets a connection", func() bool { return s.connect() == r })
 	})
 }
 

@@ -24,6 +24,13 @@ const (
 	// trialTime is how much longer than its last successful connection a backend may take while its connections time
 	// out, if the caller has another provider.
 	trialTime = 300 * time.Millisecond
+
+	// If the backend has a name, one such connection in longTrialEvery gets longTrialExtra more.
+	longTrialEvery = 10 * time.Second
+	longTrialExtra = time.Second
+
+	// withdrawTime is how long a route relies on the table alone to show the return of its backend.
+	withdrawTime = 30 * time.Second
 )
 
 // A ListenerTable returns the state of host:port or unix:/path without connecting, and the TCP address that listens.
@@ -111,10 +118,17 @@ func (r *route) noteDial(ctx context.Context, began time.Time, err error) {
 // a backend whose host is down, so they wait little for it if they have an alternative.
 func (r *route) tunnelTimeout(ctx context.Context) time.Duration {
 	last := r.checked.Load()
-	if last.health() == Unhealthy && timedOut(last.err) && inflight.HasAlternative(ctx) {
-		return trialTime + r.tcpSnapshot().connectTime
+	isTrial := last.health() == Unhealthy && timedOut(last.err) && inflight.HasAlternative(ctx)
+	if !isTrial {
+		return r.connectTimeout(ctx)
 	}
-	return r.connectTimeout(ctx)
+
+	_, notLiteral := netip.ParseAddrPort(r.Address)
+	hasName := notLiteral != nil && r.Socket() == ""
+
+	r.tcpMu.Lock()
+	defer r.tcpMu.Unlock()
+	return r.tcp.trialTimeout(time.Now(), hasName)
 }
 
 // checkTCP tests a TCP backend. It connects only if the table cannot answer, and the kind of test allows that.

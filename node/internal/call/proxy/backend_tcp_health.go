@@ -19,6 +19,8 @@ type tcpHealth struct {
 	confirmed   bool          // the backend has listened or accepted a connection
 	connectTime time.Duration // of the last successful connection
 
+	longTrialAt time.Time // see trialTimeout
+
 	table listening.State // at the last poll
 
 	// visible means that the table has shown the backend's listener. Only then does its absence prove anything, because a
@@ -100,17 +102,32 @@ func (h *tcpHealth) noteSilence(began, now time.Time, silent bool) {
 	h.silentFor = now.Sub(h.silentSince)
 }
 
+// trialTimeout returns how long a client's connection may take now, if the backend's connections time out and the caller has
+// another provider. A backend with a name now and then gets time for a slow resolver and for dead addresses, or it might never
+// recover.
+func (h *tcpHealth) trialTimeout(now time.Time, hasName bool) time.Duration {
+	timeout := trialTime + h.connectTime
+	longTrialDue := now.Sub(h.failedAt) >= longTrialEvery && now.Sub(h.longTrialAt) >= longTrialEvery
+	if !hasName || !longTrialDue {
+		return timeout
+	}
+	h.longTrialAt = now
+	return timeout + longTrialExtra
+}
+
 // result returns the health in the form of a check, or nil unless the backend is down. A failure makes it unhealthy after
 // recheckEvery, so that a quick restart causes no event.
 //
 // The route is withdrawn only if the table will show the recovery. Otherwise, only a client can show it, and callers
-// send none to a withdrawn route while another provider is healthy.
+// send none to a withdrawn route while another provider is healthy. A listener that stays absent may have been replaced by
+// NAT rules, so the withdrawal lasts at most withdrawTime.
 func (h *tcpHealth) result(now time.Time) *checkResult {
 	if h.err == nil {
 		return nil
 	}
 
-	result := &checkResult{err: h.err, failures: 1, unresponsive: h.silentFor >= acceptTime, needsClients: !h.closed()}
+	needsClients := !h.closed() || now.Sub(h.failedAt) >= withdrawTime
+	result := &checkResult{err: h.err, failures: 1, unresponsive: h.silentFor >= acceptTime, needsClients: needsClients}
 	if now.Sub(h.failedAt) >= recheckEvery {
 		result.failures = maxFailures
 	}
