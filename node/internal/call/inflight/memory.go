@@ -218,7 +218,7 @@ func (t *Tracker) enforce(limit int64) bool {
 	t.blameBacklogs(&e, used)
 	if e.held >= used/4 {
 		// The holders explain the excess. Free enough to get an eighth below the limit.
-		t.reportShed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
+		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
 		t.unexplained = 0
 		return true
 	}
@@ -234,7 +234,7 @@ func (t *Tracker) enforce(limit int64) bool {
 	displaced := t.displaceWaiting(pki.ID{})
 	t.mu.Unlock()
 	if displaced {
-		t.reportShed(0, 1)
+		t.config.Shed(0, 1)
 		return true
 	}
 
@@ -245,17 +245,31 @@ func (t *Tracker) enforce(limit int64) bool {
 		weight = func(h *holder) int64 { return h.backlog }
 	}
 	heaviest := slices.MaxFunc(e.holders, func(a, b *holder) int { return cmp.Compare(weight(a), weight(b)) })
-	heaviest.conn.close()
-	t.reportShed(0, 1)
+	t.shedConn(heaviest.conn)
+	t.config.Shed(0, 1)
 	return true
 }
 
-func (t *Tracker) reportShed(calls, conns int) {
-	t.shedCount.Add(int64(calls + conns))
-	t.config.Shed(calls, conns)
+// shedConn closes a connection to free memory, and counts its calls.
+func (t *Tracker) shedConn(conn *Conn) {
+	t.mu.Lock()
+	for call := range conn.tracked {
+		if call.aborted == nil {
+			t.countShed(call)
+		}
+	}
+	t.mu.Unlock()
+	conn.close()
 }
 
-// ShedCount returns how many calls and connections the tracker has ended to free memory.
+func (t *Tracker) countShed(call *Call) {
+	t.shedCount.Add(1)
+	if call.inherited.Load() {
+		t.shedInherited.Add(1)
+	}
+}
+
+// ShedCount returns how many calls the tracker has ended to free memory.
 func (t *Tracker) ShedCount() int { return int(t.shedCount.Load()) }
 
 // shed ends calls and local connections whose estimates add up to excess, and returns their numbers. Each step takes
@@ -265,7 +279,7 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 		h := slices.MaxFunc(all, compareHolders)
 		mostlyBacklog := h.blamed && h.backlog > h.held/2
 		if len(h.stalled) == 0 || mostlyBacklog || !h.waiting.IsZero() {
-			h.conn.close()
+			t.shedConn(h.conn)
 			excess -= h.held
 			*h = holder{}
 			conns++
@@ -275,10 +289,8 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 		t.mu.Lock()
 		abort, ok := s.call.markAborted(errMemory)
 		t.mu.Unlock()
-		if ok && s.call.inherited.Load() {
-			t.shedInherited.Add(1)
-		}
 		if ok {
+			t.countShed(s.call)
 			abort()
 			calls++
 		}
