@@ -319,7 +319,9 @@ func (r *workRig) beginMemberEvent() work {
 	j := r.newJournal("tags")
 	r.near.run("tags", "set", fmt.Sprint("scene=", r.scene))
 	j.await("began")
-	return work{kind: "a member event's handler", release: j.openGate, outcome: func() int { return j.await("began done", "began cut") }}
+	return work{kind: "a member event's handler", release: j.openGate, outcome: func() int {
+		return j.await("began done", "began cut began done")
+	}}
 }
 
 func (r *workRig) beginOtherEvent() work {

@@ -9,6 +9,9 @@ type Journal map[pki.ID]Member
 // Begin records a change whose handlers are about to run. Save the journal before running them.
 func (j Journal) Begin(c Change) {
 	c.Member.State = Alive // after a crash, its actual state is reported again
+	if known, ok := j[c.Member.ID]; ok {
+		c.Member.Tags = known.Tags // so that a change of them is repeated until it has finished
+	}
 	j[c.Member.ID] = c.Member
 }
 
@@ -21,6 +24,9 @@ func (j Journal) Finish(c Change) {
 		if c.Reason != Roles { // otherwise, the member is still in the lists of other handlers
 			j[c.Member.ID] = c.Member
 		}
-	case Alive, Late, Tags:
+	case Tags:
+		c.Member.State = Alive
+		j[c.Member.ID] = c.Member
+	case Alive, Late:
 	}
 }
