@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -29,7 +31,15 @@ func (r *Replicator) HandOver(ctx context.Context) Kept {
 	if !r.replicatesSamples() {
 		return Kept{}
 	}
+
+	// A large deletion holds the samples for longer than a stop may take.
+	defer context.AfterFunc(ctx, r.Dir.Samples().Interrupt)()
 	stat, err := r.Dir.Samples().Stat()
+	if errors.Is(err, store.ErrInterrupted) {
+		r.Log.Warn("stopping during a change of the samples, so none was handed over",
+			"hint", "keep the data directory, or start the node again and run g2g wait --for replicated")
+		return Kept{LastCopies: r.Dir.Samples().Usage().Count}
+	}
 	neverHadData := stat.Count == 0 && stat.Hash == 0
 	if err != nil || neverHadData { // the heartbeat has reported any damage
 		return Kept{}
