@@ -39,7 +39,7 @@ func runCommand(ctx context.Context, commands *tasks.Set, run func(context.Conte
 
 	err = run(ctx)
 	if wasCut(ctx, err) && !errors.Is(err, tasks.ErrCut) {
-		return fmt.Errorf("%w; it may have taken effect in part, so run it again", tasks.ErrCut)
+		return fmt.Errorf("%w; it may have taken effect, so check that before you repeat it", tasks.ErrCut)
 	}
 	return err
 }

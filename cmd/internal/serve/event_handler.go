@@ -61,7 +61,7 @@ type handlers struct {
 	tasks      sync.WaitGroup
 	programs   sync.RWMutex  // held for reading by each running program
 	workers    atomic.Int32  // the goroutines that run the jobs of a queue, which a reload may have removed
-	cut        atomic.Int32  // the runs that ctx has ended
+	cut        atomic.Int32  // the runs that ctx has ended or prevented
 	querySlots chan struct{} // one value for each running query handler
 	state      handlerState
 	reloaded   chan struct{} // notifies dispatch that the entries have changed

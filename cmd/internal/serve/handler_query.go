@@ -49,6 +49,7 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 	}
 	defer func() { <-h.querySlots }()
 	if h.ctx.Err() != nil {
+		h.cut.Add(1)
 		return nil, errors.New("the node is shutting down")
 	}
 

@@ -27,22 +27,26 @@ func (h *handlers) running() (events, queries int) {
 	return int(h.workers.Load()), len(h.querySlots)
 }
 
-// terminate is the part of stop that does not need the node to have stopped. Events are still queued afterward. It returns how
-// many runs it has ended, and adds one for each entry whose queued events are lost.
-func (h *handlers) terminate() (cut int) {
+// terminate is the part of stop that does not need the node to have stopped. Events are still queued afterward.
+func (h *handlers) terminate() {
+	h.cancel()
+	h.programs.Lock()
+	h.programs.Unlock() //nolint:gocritic,staticcheck // the lock only waits for the readers
+}
+
+// countCut returns how many runs terminate has ended or prevented. The queued events of an entry count as one.
+func (h *handlers) countCut() int {
 	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	cut := int(h.cut.Load())
 	for _, entry := range h.entries {
 		isLost := func(j *job) bool { return j.isFor(entry) && !j.taken && !j.isBroadcast() }
 		if slices.ContainsFunc(entry.queue.jobs, isLost) {
 			cut++
 		}
 	}
-	h.cancel()
-	h.mu.Unlock()
-
-	h.programs.Lock() // waits for the programs
-	defer h.programs.Unlock()
-	return cut + int(h.cut.Load())
+	return cut
 }
 
 // runProgram runs p to its end, and makes terminate wait for it.

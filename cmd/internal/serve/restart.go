@@ -204,8 +204,11 @@ func (r *restarter) DeferMemberEvents() { r.handlers.deferMemberEvents() }
 // RunningHandlers counts the running handlers.
 func (r *restarter) RunningHandlers() (events, queries int) { return r.handlers.running() }
 
-// StopHandlers terminates the handlers, and returns how many it has cut.
-func (r *restarter) StopHandlers() (cut int) { return r.handlers.terminate() }
+// StopHandlers terminates the handlers.
+func (r *restarter) StopHandlers() { r.handlers.terminate() }
+
+// CutHandlers counts the handlers that have not run to their end.
+func (r *restarter) CutHandlers() int { return r.handlers.countCut() }
 
 // BeginRestart keeps the monitoring port.
 func (r *restarter) BeginRestart() {

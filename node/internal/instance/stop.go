@@ -81,7 +81,7 @@ func (n *Instance) drain() error {
 func (n *Instance) pause() {
 	calls, sockets := n.Services.Calls, n.opt.inherited.Sockets
 	abandonedBefore, shedBefore := calls.Abandoned(), calls.ShedCount()
-	lost := n.restarter.Losses()
+	lost := inflight.Losses{Timeout: n.Settings().Stop.Timeout}
 
 	n.Relays.HoldCallers()
 	n.ports.HandOver()
@@ -109,6 +109,7 @@ func (n *Instance) pause() {
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.Relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls
+	n.restarter.CountCutWork(&lost)
 	n.losses = lost
 	if lost.Calls+lost.Unconfirmed > 0 {
 		n.Log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)

@@ -72,8 +72,10 @@ type Program interface {
 	// RunningHandlers counts the running handlers of events, and those of queries.
 	RunningHandlers() (events, queries int)
 
-	// StopHandlers terminates the handlers, which can take seconds. It returns how many it has cut.
-	StopHandlers() (cut int)
+	// StopHandlers terminates the handlers, which can take seconds. CutHandlers counts them, and those that could
+	// not run since.
+	StopHandlers()
+	CutHandlers() int
 
 	// BeginRestart hands over what the program serves beside the node, just before the node stops.
 	BeginRestart()
@@ -125,8 +127,7 @@ type Restarter struct {
 
 	// These are written only in the steps of the restart, which follow each other.
 	overdueCalls func() int // counts the running calls that have outlasted stop.timeout
-	cutHandlers  int
-	state        state // for the next program
+	state        state      // for the next program
 }
 
 // New returns the restarter of a node.

@@ -63,7 +63,7 @@ func (r *Restarter) finishWork(ctx context.Context, plan report.Restart) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	r.cutHandlers = r.Program.StopHandlers()
+	r.Program.StopHandlers()
 
 	r.endTasks(ctx, min(max(time.Until(deadline), PauseTime), maxCommandDelay))
 	return ctx.Err() == nil
@@ -122,14 +122,13 @@ func (r *Restarter) hasOnlyOverdueCalls() bool {
 	return overdue > 0 && r.Calls.WatchUnpausable()() <= overdue
 }
 
-// Losses returns and logs what the restart has cut before the node stops.
-func (r *Restarter) Losses() inflight.Losses {
-	lost := inflight.Losses{
-		Timeout: r.Settings().Stop.Timeout, Handlers: r.cutHandlers, Queries: r.Queries.Lost(), Commands: r.Commands.Lost(),
-	}
+// CountCutWork adds the handlers, queries and commands that the restart has cut to lost, and logs them.
+func (r *Restarter) CountCutWork(lost *inflight.Losses) {
+	lost.Handlers = r.Program.CutHandlers()
+	lost.Queries = r.Queries.Lost()
+	lost.Commands = r.Commands.Lost()
 	if lost.Handlers+lost.Queries+lost.Commands > 0 {
 		r.Log.Warn("the restart cut the work that had not ended in time",
 			"handlers", lost.Handlers, "queries", lost.Queries, "commands", lost.Commands, "timeout", lost.Timeout)
 	}
-	return lost
 }
