@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -115,7 +114,7 @@ func TestRestartedNodeStopsWithItsSupervisor(t *testing.T) {
 
 	s.kill()
 	pollUntil(t, clitest.Timeout, func() error {
-		if state, err := os.ReadFile(filepath.Join("/proc", pid, "stat")); err == nil && !strings.Contains(string(state), ") Z ") {
+		if state, err := os.ReadFile("/proc/" + pid + "/stat"); err == nil && !strings.Contains(string(state), ") Z ") {
 			return fmt.Errorf("process %s has outlived its supervisor", pid)
 		}
 		return nil

@@ -120,7 +120,7 @@ func (s *linkStream) RecvMsg(reply any) error {
 				return err
 			}
 			_ = s.ClientStream.SendMsg(s.request) // RecvMsg reports any error
-			_ = s.ClientStream.CloseSend()
+			_ = s.CloseSend()
 			return s.ClientStream.RecvMsg(reply)
 		})
 	}

@@ -58,7 +58,7 @@ func openHandover(value string) (handover, error) {
 			return handover{}, fmt.Errorf("read %s: %w", handoverVariable, err)
 		}
 		file := adopt(descriptor, "handover")
-		defer file.Close()
+		defer file.Close() //nolint:gocritic // at most two, which are read below
 		files = append(files, file)
 	}
 	if len(files) == 1 {

@@ -31,7 +31,7 @@ func (s successor) exec(ctx context.Context, stops stopWatch) error {
 	syscall.ForkLock.Lock()
 	defer syscall.ForkLock.Unlock()
 	for _, f := range s.files {
-		defer syscall.CloseOnExec(descriptorOf(f))
+		defer syscall.CloseOnExec(descriptorOf(f)) //nolint:gocritic // after the exec has failed
 		if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFD, 0); err != nil {
 			return err
 		}

@@ -181,17 +181,22 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		return Plan{}, err
 	}
 
-	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(planned Grant) bool {
-		held := n.Granted.Held(planned.Grant)
-		if held.Version == 0 && planned.Chain == g.Chain && target != nil {
-			held = n.tokenGrantInForce(target) // the member's first grant of its own takes the place of that
-		}
-		return held.Version == 0 || held.Roles != planned.Roles || held.MayGrant != planned.MayGrant
-	})
+	p.Repeats = current == want && !p.changesHeldGrant(g, target)
 	p.warnOfOwnGrants(g.Token, want)
 	p.warnOfTokens(target)
 	p.listMembers()
 	return p.Plan, nil
+}
+
+// changesHeldGrant reports whether a planned grant differs from the one in force. g is that for the target, which may be nil.
+func (p *planner) changesHeldGrant(g pki.Grant, target *link) bool {
+	return slices.ContainsFunc(p.Grants, func(planned Grant) bool {
+		held := p.Granted.Held(planned.Grant)
+		if held.Version == 0 && planned.Chain == g.Chain && target != nil {
+			held = p.tokenGrantInForce(target) // the member's first grant of its own takes the place of that
+		}
+		return held.Version == 0 || held.Roles != planned.Roles || held.MayGrant != planned.MayGrant
+	})
 }
 
 // memberToGrant returns a grant about a member, without its roles, and the member's link.
