@@ -709,3 +709,19 @@ func TestSessionsSurviveRestarts(t *testing.T) {
 	n.finishAll(sessions, began)
 	n.checkNewSessions()
 }
+
+// The next program cannot tell a stopped TCP backend from one behind NAT rules, so it must remember the failure.
+func TestRestartRemembersAStoppedBackend(t *testing.T) {
+	p, founder := startRestartPair(t)
+	backend := listenLoopback(t)
+	p.far.run("route", "add", "idle", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "*")
+	_ = backend.Close()
+	checkFinding := func() error {
+		out, _ := founder.command("g2g", "doctor", "--all", "--dir", founder.dir).CombinedOutput()
+		return unless(strings.Contains(string(out), "backend"), "g2g doctor --all: got %q, want the backend's finding", out)
+	}
+	pollUntil(t, clitest.Timeout, checkFinding)
+
+	p.far.restart()
+	pollUntil(t, clitest.Timeout, checkFinding)
+}

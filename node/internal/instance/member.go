@@ -189,6 +189,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 	}
 
 	n.Services.Routes.Apply(cfg.Routes, cfg.Stop.Timeout)
+	n.Services.Routes.RecallBackends(n.opt.inherited.Backends())
 	n.Services.InheritBackends(m.Genesis)
 	if len(cfg.Routes) > 0 || n.Services.HasListeners() {
 		gossipConfig.Routes = n.Services.Routes

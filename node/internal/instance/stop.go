@@ -105,6 +105,7 @@ func (n *Instance) pause() {
 	ports.Drain(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	n.Services.Routes.HandOverBackends(sockets)
+	n.restarter.KeepBackends(n.Services.Routes.KnownBackends())
 	lost.Calls += sockets.Unkept() + calls.ShedCount() - shedBefore
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.Relays.Hub.Stats().Programs

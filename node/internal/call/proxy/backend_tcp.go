@@ -123,12 +123,9 @@ func (r *route) tunnelTimeout(ctx context.Context) time.Duration {
 		return r.connectTimeout(ctx)
 	}
 
-	_, notLiteral := netip.ParseAddrPort(r.Address)
-	hasName := notLiteral != nil && r.Socket() == ""
-
 	r.tcpMu.Lock()
 	defer r.tcpMu.Unlock()
-	return r.tcp.trialTimeout(time.Now(), hasName)
+	return r.tcp.trialTimeout(time.Now(), r.hasHostName())
 }
 
 // checkTCP tests a TCP backend. It connects only if the table cannot answer, and the kind of test allows that.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/node/view"
@@ -19,6 +20,8 @@ type state struct {
 	Relays  []pki.Envelope `json:"relays"`  // the member records of Reach.Relays
 	Servers []pki.Envelope `json:"servers"` // those of Reach.Servers
 	Edges   []relay.Edge   `json:"edges"`
+
+	Backends []proxy.KnownBackend `json:"backends,omitempty"`
 
 	CaughtUpAt time.Time `json:"caught_up_at,omitzero"` // see gossip.Saved
 }
@@ -34,6 +37,9 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 	r.state.Relays = lists.Map(reach.Relays, envelope)
 	r.state.Servers = lists.Map(reach.Servers, envelope)
 }
+
+// KeepBackends records the health of the TCP backends.
+func (r *Restarter) KeepBackends(known []proxy.KnownBackend) { r.state.Backends = known }
 
 // stateItem returns the state for the next program. Unless the node has saved all of its records, that must catch up.
 func (r *Restarter) stateItem(saved bool) handover.Item {
@@ -67,3 +73,6 @@ func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.Contac
 
 // Edges returns the members that the node relayed for before its restart.
 func (in Inheritance) Edges() []relay.Edge { return in.state.Edges }
+
+// Backends returns the health of the TCP backends before the restart.
+func (in Inheritance) Backends() []proxy.KnownBackend { return in.state.Backends }
