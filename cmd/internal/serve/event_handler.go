@@ -123,6 +123,7 @@ func (h *handlers) start() {
 		defer releaseDir()
 		h.dispatch(events)
 		h.closeState()
+		h.terminate() // g2g leave returns once the directory is released
 	})
 
 	h.tasks.Go(h.restoreBroadcasts)
