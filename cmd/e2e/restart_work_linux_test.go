@@ -358,6 +358,10 @@ func (c *runningCommand) finish(reason string) (output []byte, cut int) {
 	if c.Wait() == nil {
 		return output, 0
 	}
+	wasHandler := strings.Contains(reason, "terminated")
+	if code := c.ProcessState.ExitCode(); code != cli.ExitUnreachable && !wasHandler {
+		c.t.Errorf("%v: got exit status %d, want 3", c.Args[1:], code)
+	}
 	if !strings.Contains(string(output)+c.messages.String(), reason) { // a query prints the errors of handlers as answers
 		c.t.Errorf("%v: got %.200q and %q, want the reason %q", c.Args[1:], output, c.messages.String(), reason)
 	}
@@ -464,4 +468,19 @@ func TestHandlerRestartsItsNode(t *testing.T) {
 	clitest.WantContains(t, p.near.run("query", "upgrade", "--timeout", "30s"), `"pending": true`)
 	awaitRestart(3)
 	journal.await("began done began done")
+}
+
+// g2g leave returns only once the handlers have ended, so that the node can be started again at once.
+func TestLeaveWaitsForHandlers(t *testing.T) {
+	p, _ := startRestartPair(t)
+	journal := handlerJournal{t, filepath.Join(t.TempDir(), "slow")}
+	p.far.run("handler", "add", "broadcast:slow", "--allow", "*", "--", "/bin/sh", "-c",
+		`trap 'sleep 1; echo cut >>$0; exit 1' TERM; echo began >>$0; while :; do sleep 0.05; done`, journal.path)
+	p.near.run("broadcast", "slow")
+	journal.await("began")
+
+	p.far.run("leave")
+	if text, _ := os.ReadFile(journal.path); !strings.Contains(string(text), "cut") {
+		t.Errorf("the handler's journal: got %q, want it to have ended", text)
+	}
 }

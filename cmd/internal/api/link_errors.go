@@ -115,6 +115,8 @@ func (c *call) explain(err error) error {
 		refusal := status.Convert(err).Proto()
 		refusal.Code = int32(codes.Unavailable)
 		return stopStatus{status.FromProto(refusal)}
+	case isAboutNode && code == codes.Aborted: // a restart has cut the call, and the node's text says what that means
+		return &cli.Failure{Why: err, Code: cli.ExitUnreachable}
 	case !isAnswer && code == codes.Unavailable, isAboutNode && code == codes.Canceled:
 		f := stoppedError(c.dir)
 		if !repeatable[c.method] && c.latest.sent.Load() {

@@ -58,7 +58,7 @@ exits with status 0.
 
 Exit status 0 means that the new program is running and ready. Once the check has passed, the
 restart continues even if this command is interrupted. In a handler of the same node, the command
-returns right after the check, and the restart follows when the handler has ended.
+returns right after the check, and the node waits for that handler as for any other.
 
 On Windows, and for a node that is embedded in a program, stop the node and start it again instead.`,
 		Example: "  g2g restart\n  g2g restart -o json | jq .cut",
@@ -80,7 +80,7 @@ On Windows, and for a node that is embedded in a program, stop the node and star
 		}
 
 		if view.Pending {
-			a.Note("the new program has passed its check, and the node restarts when this handler has ended")
+			a.Note("the new program has passed its check, and the node restarts when this handler has ended, or after stop.timeout")
 		} else {
 			a.Note("the node has restarted")
 		}
