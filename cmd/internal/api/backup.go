@@ -27,5 +27,5 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, skipSamples bool) erro
 	if err == nil || ctx.Err() != nil {
 		return context.Cause(ctx) // nil unless the backup timed out or was canceled
 	}
-	return IfStopped(err, "the backup is incomplete; the node may be restarting, so try again")
+	return c.IfStopped(err, "the backup is incomplete; the node may be restarting, so try again")
 }

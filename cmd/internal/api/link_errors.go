@@ -72,14 +72,15 @@ func stoppedError(dir string) *cli.Failure {
 	return &cli.Failure{Why: stopStatus{status.Newf(codes.Unavailable, "the node in %s has stopped", dir)}, Code: cli.ExitUnreachable}
 }
 
-// IfStopped returns err, with a hint that states the consequence if the node has stopped or restarted during the call.
-func IfStopped(err error, hint string) error {
-	if !errors.Is(err, ErrStopped) {
+// IfStopped returns err, unless that means that the node has stopped or restarted during a call which needs no peer. The error
+// then says so, and the hint states the consequence.
+func (c *Client) IfStopped(err error, hint string) error {
+	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
 		return err
 	}
-	f := cli.Explain(err)
+	f := stoppedError(c.Dir)
 	f.Hint = hint
-	return &f
+	return f
 }
 
 // isLocalFailure reports whether a call has failed because the local node has stopped or hangs.

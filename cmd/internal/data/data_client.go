@@ -103,7 +103,7 @@ func (c nodeData) exportError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return api.IfStopped(err, "the export is incomplete; the node may be restarting, so try again")
+	return c.IfStopped(err, "the export is incomplete; the node may be restarting, so try again")
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
@@ -123,11 +123,12 @@ func (c nodeData) Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, e
 		cancel()
 		return nil, err
 	}
-	return &nodeLoad{stream: stream, cancel: cancel, replace: opt.Replace}, nil
+	return &nodeLoad{node: c.Client, stream: stream, cancel: cancel, replace: opt.Replace}, nil
 }
 
 // nodeLoad streams samples to the node in chunks.
 type nodeLoad struct {
+	node    *api.Client
 	stream  adminpb.Admin_LoadDataClient
 	cancel  context.CancelFunc
 	replace bool
@@ -154,7 +155,7 @@ func (l *nodeLoad) send(request *adminpb.LoadDataRequest) error {
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
 	}
-	return api.IfStopped(err, "nothing was loaded; the node may be restarting, so try again")
+	return l.node.IfStopped(err, "nothing was loaded; the node may be restarting, so try again")
 }
 
 // Commit sends the remaining samples, asks the node to commit, and returns its result.
