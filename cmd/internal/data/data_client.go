@@ -103,7 +103,7 @@ func (c nodeData) exportError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return c.IfStopped(err, "the export is incomplete; the node may be restarting, so try again")
+	return c.IfStopped(err, "the node may be restarting, so try again")
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {

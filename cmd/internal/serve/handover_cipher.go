@@ -58,7 +58,7 @@ func (w *recordWriter) Write(p []byte) (written int, err error) {
 	for plaintext := range slices.Chunk(p, maxRecord) {
 		length := uint32(len(plaintext) + w.aead.Overhead()) //nolint:gosec // about maxRecord at most
 		w.buffer = binary.BigEndian.AppendUint32(w.buffer[:0], length)
-		w.buffer = w.aead.Seal(w.buffer, nil, plaintext, w.nextPosition())
+		w.buffer = w.aead.Seal(w.buffer, nil, plaintext, w.nextPosition()) //nolint:gosec // the AEAD chooses a random nonce
 		if _, err := w.to.Write(w.buffer); err != nil {
 			return written, err
 		}

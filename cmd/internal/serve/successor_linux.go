@@ -45,7 +45,7 @@ func stopCatchingStops() (restore func()) {
 // swapAction sets the action of a signal, and returns the previous one. It does nothing on MIPS, whose sets are larger.
 func swapAction(s syscall.Signal, action signalAction) (previous signalAction) {
 	const signalSetSize = 8
-	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(s), //nolint:gosec // never negative
+	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(s),
 		uintptr(unsafe.Pointer(&action)), uintptr(unsafe.Pointer(&previous)), signalSetSize, 0, 0) //nolint:gosec // see signalAction
 	return previous
 }
