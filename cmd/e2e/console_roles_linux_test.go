@@ -19,16 +19,14 @@ func TestConsoleSetsRoles(t *testing.T) {
 	c := n.openConsole("root", "--allow-actions")
 	const erase = "\x15" // Ctrl-U
 
-	// The first confirmation of unchanged roles signs a grant. The second only repeats that grant.
+	// The roles that alpha has from its token are no change, and neither are those of the grant that this signs.
 	c.choose("alpha")
-	c.press("o", "Roles: db █")
-	c.press("\r", "No roles change now", "Sign the grant?")
-	c.press("y", "alpha now holds db", "esc closes")
-	c.closeDialog()
-	c.press("o", "Roles: db █")
-	c.press("\r", "No roles change now", "Sign the grant?")
-	c.press("y", "alpha already holds db", "esc closes")
-	c.closeDialog()
+	for range 2 {
+		c.press("o", "Roles: db █")
+		c.press("\r", "No roles change now", "Sign the grant?")
+		c.press("y", "alpha already holds db", "esc closes")
+		c.closeDialog()
+	}
 	c.press("o", "Roles: db █")
 	c.press("*\r", "error:", "not a role", "esc closes")
 	c.closeDialog()
