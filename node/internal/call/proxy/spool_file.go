@@ -161,7 +161,7 @@ func (f *spoolFile) streamAt(offset int64) cipher.Stream {
 	block, _ := aes.NewCipher(f.Key) // the key has a valid size
 	var counter, skipped [aes.BlockSize]byte
 	binary.BigEndian.PutUint64(counter[aes.BlockSize/2:], uint64(offset/aes.BlockSize)) //nolint:gosec // not negative
-	stream := cipher.NewCTR(block, counter[:]) //nolint:gosec // each file has its own key, and is only appended to
+	stream := cipher.NewCTR(block, counter[:])                                          //nolint:gosec // each file has its own key, and is only appended to
 	stream.XORKeyStream(skipped[:], skipped[:offset%aes.BlockSize])
 	return stream
 }
