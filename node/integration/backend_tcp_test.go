@@ -134,7 +134,7 @@ func (s *replicaSet) test(tn *testNode) {
 	testutil.NoError(s.t, err)
 }
 
-// Whoever has found a backend closed, no node connects to it afterward: neither while it is closed, nor for ten minutes
+// Once a backend has been found closed, no node connects to it: neither while it is closed, nor for ten minutes
 // after it has opened. The first client then gets through.
 func TestNoNodeConnectsToATCPBackendOnItsOwn(t *testing.T) {
 	testenv.Medium(t)

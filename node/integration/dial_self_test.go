@@ -209,7 +209,7 @@ func TestDialSelfAcrossRotations(t *testing.T) {
 	}
 }
 
-// A stream to the node itself ends when its certificate is revoked, because whoever holds a leaked key could have opened it.
+// A stream to the node itself ends when its certificate is revoked, because anyone with a leaked key could have opened it.
 func TestDialSelfStreamEndsWithItsCertificate(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder(withEcho)

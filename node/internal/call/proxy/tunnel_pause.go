@@ -253,7 +253,8 @@ func inheritSocket(in handover.Inherited, dir *SpoolDir) (s *socket, end pausedE
 	s.spoolDir = dir
 
 	if end.Spilled != nil && dir != nil {
-		if s.spool.file = dir.inherit(in.Spool, end.Spilled.spoolExtent); s.spool.file != nil {
+		s.spool.file = dir.inherit(in.Spool, end.Spilled.spoolExtent)
+		if s.spool.file != nil {
 			s.token = end.Spilled.Token
 		}
 	}

@@ -27,7 +27,7 @@ type hold struct {
 	changed  chan struct{} // closed when state changes
 }
 
-// A holdState says which calls wait, and for whom.
+// A holdState says which calls wait, and for which peer.
 type holdState struct {
 	resumed time.Time // see gossip.Machine.Resumed
 	all     bool      // calls that depend on no role wait too

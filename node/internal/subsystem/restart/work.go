@@ -89,7 +89,9 @@ func (r *Restarter) endTasks(ctx context.Context, grace time.Duration) {
 func (r *Restarter) awaitLongWork(ctx context.Context, awaitEdges func()) {
 	for ctx.Err() == nil {
 		began := time.Now()
-		calls, queries, commands := r.Calls.WatchUnpausable(), r.Queries.Watch(), r.Commands.Watch()
+		calls := r.Calls.WatchUnpausable()
+		queries := r.Queries.Watch()
+		commands := r.Commands.Watch()
 		awaitNone(ctx, func() int {
 			eventHandlers, _ := r.Program.RunningHandlers() // the others belong to queries or commands
 			return calls() + queries() + commands() + eventHandlers
