@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -166,7 +167,9 @@ func TestQueryReportsUnreachablePod(t *testing.T) {
 				return dial(ctx, address)
 			}
 		})
-		pod := nw.joinManyWithToken(1, 1, ops.newStandingToken(time.Hour), ops)[0]
+		// With a relay, the pod would make itself reachable again, sometimes within two seconds.
+		noRelay := func(tn *testNode) { tn.cfg.Relay.Use = []string{config.RelayNone} }
+		pod := nw.joinManyWithToken(1, 1, ops.newStandingToken(time.Hour), ops, noRelay)[0]
 		nw.settle()
 		ops.wantOverdue(node.Query{}, "")
 
