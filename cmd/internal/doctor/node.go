@@ -35,9 +35,9 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	}
 	defer node.Close()
 
-	pictureCtx, cancel := context.WithTimeout(ctx, responseTimeout)
+	snapshotCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	p, err := node.Picture(pictureCtx)
+	p, err := node.Picture(snapshotCtx)
 	if errors.Is(err, api.ErrUnsupported) {
 		d.problem("node", cli.Explain(err).Hint, "%s", cli.Reason(err))
 		return
@@ -67,13 +67,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	d.limits(ctx, node)
 
 	d.checkPorts(ctx, p.Self.Status)
-	wrongAddresses := node.WrongAddresses(ctx, p.Self.Status)
-	if wrongAddresses == nil {
-		wrongAddresses = refusedLocally(ctx, p.Self.Status.Advertised)
-	}
-	for _, text := range wrongAddresses {
-		d.warn("addresses", api.AddressAdvice, "%s", text)
-	}
+	d.wrongAddresses(ctx, node, p)
 
 	if c.Config.Outbound.Proxy != "" {
 		p.Self.Status.Observed = nil // peers see the proxy's address
@@ -96,6 +90,17 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 		d.sandbox(c.Config, p)
 	}
 	d.events(ctx, node, member)
+}
+
+// wrongAddresses warns of each advertised address that does not lead to the node.
+func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Picture) {
+	wrong := node.WrongAddresses(ctx, p.Self.Status)
+	if wrong == nil {
+		wrong = refusedLocally(ctx, p.Self.Status.Advertised)
+	}
+	for _, text := range wrong {
+		d.warn("addresses", api.AddressAdvice, "%s", text)
+	}
 }
 
 // running reports the node's uptime, and checks the mode of its admin socket and its version.

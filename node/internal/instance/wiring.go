@@ -67,15 +67,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 		Dial: n.Dialer.Dial, DialFrom: n.Dialer.TranslateFrom(opt.DialFrom), Relocate: n.Queries.Relocate,
 	})
 
-	n.Services = services.New(services.Config{
-		Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings, Dir: n.Dir.Path(),
-		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen,
-		DialBackend: n.Dialer.DialBackend, ResolveBackend: n.Dialer.ResolveBackend, Listeners: opt.Listeners,
-		Advertise: n.advertise, ListsChanged: func() { n.Evictor.ListsChanged() },
-		Maintain: n.Queries.Maintain, Widen: n.Queries.Widen, Replace: n.Queries.Replace, Partial: n.Queries.Partial,
-		EnableRoutes: n.ports.EnableRoutes, Resolve: n.Queries.ResolveServer, ResolveAmong: n.Queries.ResolveAmong,
-		AddressesOf: n.Queries.AddressesOf, Handover: opt.inherited.Sockets,
-	})
+	n.Services = n.newServices(registered)
 	n.restarter = n.newRestarter()
 	n.Inspection = n.newInspection()
 
@@ -101,6 +93,20 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 		Call: n.Self.Call, Explain: n.Self.Explain, Classify: n.Self.Classify, DialSeed: n.Dialer.DialSeed, CheckSender: n.Self.CheckSender,
 	}, n.hooks()...)
 	return nil
+}
+
+// newServices is the part of wire that builds the subsystem of routes, forwards and the application's services.
+func (n *Instance) newServices(registered *transport.Collector) *services.Services {
+	opt := n.opt
+	return services.New(services.Config{
+		Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Log: n.Log, Settings: n.Settings, Dir: n.Dir.Path(),
+		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen,
+		DialBackend: n.Dialer.DialBackend, ResolveBackend: n.Dialer.ResolveBackend, Listeners: opt.Listeners,
+		Advertise: n.advertise, ListsChanged: func() { n.Evictor.ListsChanged() },
+		Maintain: n.Queries.Maintain, Widen: n.Queries.Widen, Replace: n.Queries.Replace, Partial: n.Queries.Partial,
+		EnableRoutes: n.ports.EnableRoutes, Resolve: n.Queries.ResolveServer, ResolveAmong: n.Queries.ResolveAmong,
+		AddressesOf: n.Queries.AddressesOf, Handover: opt.inherited.Sockets,
+	})
 }
 
 // newLoop is the part of wire that builds the event loop.

@@ -138,17 +138,13 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		p.Subject = target.Chain
 	}
 
-	grantsToSelf := target != nil && target.id == signer.ID()
-	if grantsToSelf && !req.KeepMayGrant && req.MayGrant.IsZero() {
-		req.KeepMayGrant = true // only a grant from above can change what this node may grant
-		if req.Roles.IsZero() && !current.MayGrant.IsZero() {
-			p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
-		}
+	if p.isSigner(target) {
+		req = p.keepOwnMayGrant(req, current)
 	}
 
 	want := req.apply(current)
 	g.Roles, g.MayGrant = want.Roles, want.MayGrant
-	if grantsToSelf { // a node's own grant only adds roles to those from above
+	if p.isSigner(target) { // a node's own grant only adds roles to those from above
 		g.Roles = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles)
 		g.MayGrant = pki.Roles{}
 	} else if req.KeepRoles && target != nil { // roles that the target gave itself must not become a grant from above
@@ -186,6 +182,21 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	p.warnOfTokens(target)
 	p.listMembers()
 	return p.Plan, nil
+}
+
+// isSigner reports whether target, which may be nil, is the member that signs the plan.
+func (p *planner) isSigner(target *link) bool { return target != nil && target.id == p.signer.ID() }
+
+// keepOwnMayGrant adapts a node's request for its own roles, because only a grant from above can change what it may grant.
+func (p *planner) keepOwnMayGrant(req RoleRequest, current roles.Result) RoleRequest {
+	if req.KeepMayGrant || !req.MayGrant.IsZero() {
+		return req
+	}
+	req.KeepMayGrant = true
+	if req.Roles.IsZero() && !current.MayGrant.IsZero() {
+		p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
+	}
+	return req
 }
 
 // changesHeldGrant reports whether a planned grant differs from the one in force. g is that for the target, which may be nil.
