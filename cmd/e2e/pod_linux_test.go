@@ -41,6 +41,7 @@ func TestPods(t *testing.T) {
 		p.awaitProbe("/healthz", http.StatusOK)
 		p.awaitProbe("/readyz", http.StatusServiceUnavailable)
 	}
+	first.awaitSocket()
 	first.exec("init")
 	// The founder key leaves the pod, as the manual advises.
 	remove := first.command("g2g", "founder-key", "remove", "-")
