@@ -52,15 +52,10 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	}
 
 	var o local.FoundOptions
-	c.Flags().StringVar(&o.Network, "network", "", "display name of the network")
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be created without changing anything")
-	c.Flags().BoolVar(&o.Force, "force", false, "abandon the node's current network and create a new one (requires --yes)")
-	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "",
-		"save the founder key to this new file instead of the data directory (- for stdout)")
+	addFoundFlags(c, &o)
 	yes := c.Flags().Bool("yes", false, "confirm --force")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
-	cli.MustComplete(c, "network", cobra.NoFileCompletions)
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if o.Force && !*yes && !o.DryRun {
@@ -110,6 +105,16 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		return reportFounded(a, founded, o.WithTokens, f.Value, loaded.Config)
 	}
 	return c
+}
+
+// addFoundFlags adds the flags that set o.
+func addFoundFlags(c *cobra.Command, o *local.FoundOptions) {
+	c.Flags().StringVar(&o.Network, "network", "", "display name of the network")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be created without changing anything")
+	c.Flags().BoolVar(&o.Force, "force", false, "abandon the node's current network and create a new one (requires --yes)")
+	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "",
+		"save the founder key to this new file instead of the data directory (- for stdout)")
+	cli.MustComplete(c, "network", cobra.NoFileCompletions)
 }
 
 // warnOfFileSystem warns if the data directory's file system cannot make changes durable.
