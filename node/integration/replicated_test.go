@@ -274,24 +274,29 @@ func TestNoProgressAfterADeletion(t *testing.T) {
 	})
 }
 
-// At a rate that leaves more than ten seconds between batches, a node keeps showing its progress, and does not report
-// that its peers have no new data.
+// If the rate of either node leaves more than ten seconds between batches, the receiver keeps showing its progress, and
+// does not report that its peers have no new data.
 func TestProgressAtALowRate(t *testing.T) {
 	testenv.Medium(t)
-	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		a := nw.startFounder()
-		b := nw.joinServer(1, a, func(tn *testNode) { tn.cfg.Data.Rate = 1 << 10 })
-		const samples = 5000
-		a.loadSeries(0, samples)
-		nw.waitFor(2*time.Minute, "the peer shows its progress", func() bool { return b.replication().DataExpected > 0 })
-		for range 60 {
-			nw.advance(time.Second)
-			if expected, ends := b.replication().DataExpected, b.eventDetails(gossip.KindAlike); expected != samples || len(ends) > 0 {
-				t.Fatalf("with %d of %d samples, the peer expects %d and reports %q", b.sampleCount(), samples, expected, ends)
-			}
-		}
-		stopAll([]*testNode{a, b})
-	})
+	for _, limited := range []string{"receiver", "sender"} {
+		t.Run(limited, func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				a := nw.startFounder()
+				b := nw.joinServer(1, a)
+				map[string]*testNode{"sender": a, "receiver": b}[limited].setRate(1 << 10)
+				const samples = 5000
+				a.loadSeries(0, samples)
+				nw.waitFor(2*time.Minute, "the peer shows its progress", func() bool { return b.replication().DataExpected > 0 })
+				for range 60 {
+					nw.advance(time.Second)
+					if expected, ends := b.replication().DataExpected, b.eventDetails(gossip.KindAlike); expected != samples || len(ends) > 0 {
+						t.Fatalf("with %d of %d samples, the peer expects %d and reports %q", b.sampleCount(), samples, expected, ends)
+					}
+				}
+				stopAll([]*testNode{a, b})
+			})
+		})
+	}
 }
 
 // The rates include requests, which are most of what a node sends while it fetches.

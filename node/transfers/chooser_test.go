@@ -283,3 +283,33 @@ func TestSlowPeerWaitsForSupplier(t *testing.T) {
 		}
 	}
 }
+
+// A peer is pending until a transfer has reached the end of its current data, however long it must wait for its turn.
+func TestPending(t *testing.T) {
+	now := time.Unix(0, 0)
+	peer := Candidate{ID: pki.ID{1}, Distance: 0.5, Hash: 1}
+	changed := Candidate{ID: peer.ID, Distance: 0.5, Hash: 2}
+	inSync := Candidate{ID: peer.ID, Same: true, Hash: 2}
+	for _, test := range []struct {
+		what  string
+		last  func(*Chooser)
+		state Candidate
+		want  bool
+	}{
+		{"complete transfer", func(*Chooser) {}, peer, false},
+		{"partial transfer", func(c *Chooser) { c.Part(now, peer, 100, 100) }, peer, true},
+		{"busy peer", func(c *Chooser) { c.Busy(now, peer) }, peer, true},
+		{"failed transfer", func(c *Chooser) { c.Failed(now, peer) }, peer, true},
+		{"changed data", func(*Chooser) {}, changed, true},
+		{"peer that was never asked", func(*Chooser) {}, Candidate{ID: pki.ID{2}, Distance: 0.5}, true},
+		{"busy peer with the same data", func(c *Chooser) { c.Busy(now, peer) }, inSync, false},
+		{"peer that misbehaved", func(c *Chooser) { c.Misbehaved(now, peer) }, changed, false},
+	} {
+		c := NewChooser(rand.New(rand.NewPCG(1, 1)))
+		c.Ended(now, peer, 100, 100)
+		test.last(c)
+		if got := c.Pending(test.state); got != test.want {
+			t.Errorf("%s: pending is %t, want %t", test.what, got, test.want)
+		}
+	}
+}

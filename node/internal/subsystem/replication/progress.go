@@ -2,19 +2,19 @@ package replication
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
-// progress describes the current sync, which lasts while new data keeps arriving.
+// progress describes the current sync, which lasts until the peers have no new data.
 type progress struct {
 	began     time.Time // zero if there is none
 	latest    time.Time // when new data last arrived
 	items     int       // the number of new items so far
 	announced bool      // its start was reported, so its end is too
-	flowing   bool      // the last transfer brought new data, and the node has not tried another yet
 
 	count  int  // of the stored samples, when it was last read
 	shrank bool // the last change of count was a decrease
@@ -35,13 +35,13 @@ func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfer
 			"fetching missing data from peers (mean divergence %.3f)", sum/float64(max(1, len(candidates))))})
 	}
 	f.items, f.latest = f.items+fresh, now
-	f.flowing = true
 }
 
-// checkQuiet ends the current sync if nothing new has arrived for a while, unless a low data.rate is the reason.
-func (f *fetcher) checkQuiet(now time.Time) {
-	f.chooser.Forget(now)
-	if f.began.IsZero() || f.flowing || now.Sub(f.latest) < quietPeriod {
+// checkQuiet ends the current sync if nothing new has arrived for a while, and no candidate has more to offer.
+// Silence alone proves nothing, because a peer that is busy, slow or limited by a data.rate waits for its turn.
+func (f *fetcher) checkQuiet(now time.Time, candidates []transfers.Candidate) {
+	quiet := !f.began.IsZero() && now.Sub(f.latest) >= quietPeriod
+	if !quiet || slices.ContainsFunc(candidates, f.chooser.Pending) {
 		return
 	}
 	if f.announced {
