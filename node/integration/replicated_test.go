@@ -283,7 +283,9 @@ func TestProgressAtALowRate(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				a := nw.startFounder()
 				b := nw.joinServer(1, a)
-				map[string]*testNode{"sender": a, "receiver": b}[limited].setRate(1 << 10)
+				byRole := map[string]*testNode{"sender": a, "receiver": b}
+				byRole[limited].setRate(1 << 10)
+
 				const samples = 5000
 				a.loadSeries(0, samples)
 				nw.waitFor(2*time.Minute, "the peer shows its progress", func() bool { return b.replication().DataExpected > 0 })
