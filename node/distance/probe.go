@@ -11,12 +11,14 @@ import (
 
 const (
 	activeSpacing = 45 * time.Second // interval between samples of an active peer
+	idleActive    = 11 * time.Second // between an idle node's pings of any two active peers; each gets one per keepalive interval
 	activeAtOnce  = 4                // active peers probed per call of Pings
 	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
 	fewSpacing    = time.Second      // replaces firstSpacing with few peers, whose handshakes happen only once
 	idleSpacing   = 2 * time.Second  // replaces firstSpacing on an idle node with many peers, for those without relays
 	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
+	restSpacing   = 2 * time.Minute  // the same on an idle node that needs no handshakes, whose peers report their moves
 	copiedSpacing = 2 * time.Minute  // interval between round-robin probes of copied peers; see Tracker.copied
 	probePings    = 5                // samples per round-robin probe
 	busySpacing   = 5 * time.Second  // a busy node still measures this often
@@ -111,8 +113,10 @@ func (t *Tracker) spacing(now time.Time, e *view.Entry, unmeasured bool) time.Du
 		return fewSpacing
 	case unmeasured:
 		return firstSpacing
-	case needsHandshakes && now.Sub(t.shifted) > steadySpacing:
+	case needsHandshakes && t.steady(now):
 		return steadySpacing
+	case t.Idle && t.steady(now):
+		return restSpacing
 	}
 	return probeSpacing
 }
@@ -170,8 +174,15 @@ func samplesNeeded(e latency.Estimate) int {
 	return providerSamples
 }
 
-// pingActive starts probes of up to activeAtOnce active peers that are due.
+// pingActive starts probes of up to activeAtOnce active peers that are due. On an idle node, they take turns.
 func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {
+	if t.Idle && t.steady(now) && len(active) > 0 {
+		if now.Before(t.nextActive) {
+			return nil
+		}
+		t.nextActive = now.Add(idleActive)
+		active = []pki.ID{slices.MinFunc(active, t.byLastProbe)}
+	}
 	for _, id := range active {
 		if p := t.path(id); !p.probing && now.Sub(p.probed) >= activeSpacing && len(pings) < activeAtOnce {
 			pings = append(pings, t.ping(now, t.cfg.View.Get(id)))
@@ -179,6 +190,9 @@ func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {
 	}
 	return pings
 }
+
+// byLastProbe orders peers from the least recently probed.
+func (t *Tracker) byLastProbe(a, b pki.ID) int { return t.path(a).probed.Compare(t.path(b).probed) }
 
 // pingUnreachable starts a probe of the first unreachable peer that is dialable and has none in flight,
 // and appends it to pings.
@@ -196,7 +210,7 @@ func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
 	p := t.path(e.ID)
 	count := probePings
 	switch {
-	case e.Unreachable, e.Active && !t.Quiet && p.samples.Count(now.Add(-latency.Fresh)) >= latency.Enough:
+	case e.Unreachable, e.Active && !t.Quiet && t.Estimate(now, e).N >= latency.Enough:
 		count = 1 // enough to test reachability, or for a peer that is measured often
 	case p.probed.IsZero():
 		count = latency.Enough // enough to group it; more follow in its turn

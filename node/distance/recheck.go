@@ -21,7 +21,7 @@ const (
 // paths, so one probe at a time is enough to find out when it ends.
 func (t *Tracker) recheck(now time.Time, active []pki.ID, busy bool) (pings []Ping) {
 	limit := 1
-	if t.noiseEnded && !busy {
+	if (t.noiseEnded || t.hasMoved(now)) && !busy {
 		limit = rechecksAtOnce
 	} else if now.Before(t.nextRecheck) {
 		return nil
@@ -38,7 +38,7 @@ func (t *Tracker) recheck(now time.Time, active []pki.ID, busy bool) (pings []Pi
 			due = append(due, id)
 		}
 	}
-	slices.SortStableFunc(due, func(a, b pki.ID) int { return t.paths[a].probed.Compare(t.paths[b].probed) })
+	slices.SortStableFunc(due, t.byLastProbe)
 
 	for _, id := range due[:min(len(due), limit)] {
 		t.paths[id].begin(now)
@@ -53,10 +53,11 @@ func (t *Tracker) recheck(now time.Time, active []pki.ID, busy bool) (pings []Pi
 // their traffic, so they take no part.
 func (t *Tracker) needsRecheck(now time.Time, id pki.ID) bool {
 	p := t.paths[id]
-	if p == nil || p.confirmed || !now.Before(p.settleBy) {
+	if p == nil || p.probing || now.Sub(p.probed) < recheckSpacing {
 		return false
 	}
-	if p.probing || now.Sub(p.probed) < recheckSpacing {
+	settling := !p.confirmed && now.Before(p.settleBy)
+	if !settling && !t.mayHaveShifted(now, p) {
 		return false
 	}
 	e := t.cfg.View.Get(id)

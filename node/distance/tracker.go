@@ -8,7 +8,6 @@ package distance
 
 import (
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/latency"
@@ -19,9 +18,6 @@ import (
 
 // rebuildEvery is the default of Config.Rebuild.
 const rebuildEvery = 30 * time.Second
-
-// minShift is the smallest difference between two RTTs that is not noise.
-const minShift = 5 * time.Millisecond
 
 // Config holds the settings and dependencies of a [Tracker].
 type Config struct {
@@ -58,6 +54,8 @@ type Tracker struct {
 	nextProbe  time.Time
 	nextCopied time.Time // no copied peer gets a turn before this time
 	shifted    time.Time // when a probe last contradicted an estimate
+	movedAt    time.Time // when several estimates last shifted at once
+	nextActive time.Time // an idle node pings no active peer before this time
 	nextBusy   time.Time // a busy node sends no probes before this time
 
 	nextRecheck time.Time // a single recheck is due at this time
@@ -90,6 +88,8 @@ type path struct {
 	distance  time.Duration // the estimate as of the latest sample
 	settleBy  time.Time     // rechecks end at this time, even if the estimate is not confirmed
 	confirmed bool          // the latest probe and the estimate before it were steady, and agreed
+
+	shift shift
 
 	probing bool
 	grouped bool // its estimate counted in the last regrouping
@@ -152,16 +152,21 @@ func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
 	if before.N == 0 {
 		p.settleBy = now.Add(settleTime)
 	} else if len(rtts) >= latency.Enough {
-		if (slices.Min(rtts) - before.Distance).Abs() > max(before.Distance/4, minShift) {
+		if contradicts(rtts, before) {
 			t.shifted = now
 		}
 		replaced = t.compare(now, p, before, latency.EstimateOf(rtts))
 	}
 
+	if settled := !now.Before(p.settleBy); settled && !t.trackShift(now, e, before, rtts) {
+		return
+	}
+
+	stillMeasured := e.Active && before.N >= latency.Enough
 	for _, rtt := range rtts {
 		p.sampled = now
 		p.samples.Add(now, rtt)
-		if !replaced && p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
+		if !replaced && !stillMeasured && p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
 			t.regroupSoon(now) // it now has enough samples to form a group
 		}
 	}
@@ -178,9 +183,18 @@ func (t *Tracker) Estimate(now time.Time, e *view.Entry) latency.Estimate {
 }
 
 // oldest returns the time from which a peer's samples are valid. The samples of the latest probe stay
-// valid until the next one, however old they are.
+// valid until the next one, however old they are. An idle node pings its active peers so rarely that
+// their samples must last twice as long.
 func (t *Tracker) oldest(now time.Time, e *view.Entry, p *path) time.Time {
-	return earliest(now.Add(-t.sampleLife(e)), p.sampled)
+	if p.shift.withheld {
+		now = p.shift.since
+	}
+	life := t.sampleLife(e)
+	recent := p.samples.Count(now.Add(-life))
+	if e.Active && recent > 0 && recent < latency.Enough {
+		life *= 2
+	}
+	return earliest(now.Add(-life), p.sampled)
 }
 
 // sampleLife returns how long a peer's samples stay valid: a few minutes, or two round-robin cycles

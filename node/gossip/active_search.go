@@ -34,8 +34,8 @@ func (m *Machine) seekActive(now time.Time) {
 }
 
 // wantActive returns how many active peers to aim for now: a few at once, then one at a time, since
-// each costs a handshake in both directions. The last slots are filled rarely, because most peers
-// have enough and would decline.
+// each costs a handshake in both directions. The last slots are filled rarely, and not at all by an
+// idle node, because most peers have enough and would decline.
 func (m *Machine) wantActive(now time.Time) int {
 	switch {
 	case m.mode() == pki.Client:
@@ -46,7 +46,7 @@ func (m *Machine) wantActive(now time.Time) int {
 		return fewActive
 	case len(m.active.ids) < soonActive:
 		return soonActive
-	case now.Before(m.active.nextTopUp):
+	case now.Before(m.active.nextTopUp), len(m.active.ids) >= enoughActive && m.idle(now):
 		return 0
 	}
 	m.active.nextTopUp = now.Add(jittered(m.cfg.Random, lastRetry))

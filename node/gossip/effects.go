@@ -23,6 +23,9 @@ type Effects struct {
 	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice
 
+	Follow   *Follow
+	Streamed *StreamedBeat
+
 	OldEpochs bool // Machine.OldEpochs has changed
 
 	Relays   bool     // Machine.WantedRelays has changed

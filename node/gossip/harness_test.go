@@ -75,6 +75,7 @@ type testNode struct {
 	sent            map[string]int // number of requests, by message name
 	signaturesSent  int            // data signatures
 	advances        int
+	stream          *testStream        // to its latest follower
 	seen            map[pki.ID]version // each peer's version at the last invariant check
 
 	nextHeartbeat time.Time // zero while it is stalled, or if the test calls Publish
@@ -292,6 +293,7 @@ func (tn *testNode) flush() {
 		nw.tracef("%s sends %d to %s: gossip.%s %d", tn.name, s.Call, s.To, messageName(s.Request), size(s.Request))
 		nw.deliver(tn, s)
 	}
+	tn.applyStreams(e)
 	e.Notices = slices.DeleteFunc(e.Notices, func(n Notice) bool { return n.Record != nil }) // audit entries are not events
 	for _, n := range e.Notices {
 		nw.tracef("%s emits %+v", tn.name, n)

@@ -159,6 +159,8 @@ type Machine struct {
 
 	detector   *liveness.Detector
 	ring       ring
+	following  following
+	follower   follower
 	halted     bool      // the process has been reported as halted
 	nextRefute time.Time // earliest time to refute a suspicion of this node again
 	dialRound  time.Time // the last maintenance round that could open connections
@@ -281,7 +283,11 @@ func (m *Machine) Deadline() time.Time {
 	if !m.left {
 		next = earliest(next, m.distances.NextRound())
 	}
-	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.leaves.nextPush, m.early.next, m.ring.control, m.detector.Deadline()} {
+	timers := [...]time.Time{
+		m.nextExchange, m.outbox.next, m.leaves.nextPush, m.early.next, m.detector.Deadline(),
+		m.ring.control, m.following.overdue, m.follower.due,
+	}
+	for _, t := range timers {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
@@ -301,6 +307,8 @@ func (m *Machine) Advance(now time.Time) {
 		m.leaves.nextPush = time.Time{}
 		m.early.next = time.Time{}
 		m.ring = ring{}
+		m.following = following{}
+		m.follower = follower{}
 		m.detector.Stop()
 		return
 	}
@@ -325,11 +333,7 @@ func (m *Machine) Advance(now time.Time) {
 		m.runEarlyExchanges(now)
 	}
 
-	if !m.ring.control.IsZero() && !now.Before(m.ring.control) {
-		// The ring probe is overdue. An exchange with another peer shows whether the fault is this node's own.
-		m.ring.control = time.Time{}
-		m.nextExchange = now
-	}
+	m.advanceRing(now)
 	if !now.Before(m.nextExchange) {
 		m.nextExchange = now.Add(m.jitteredInterval(now))
 		m.hastenExchange(now)
@@ -344,7 +348,8 @@ func (m *Machine) check(now time.Time) {
 	m.records.askAwaitedPeers(now)
 	m.evaluate(now)
 	if round {
-		m.probeSuccessor(now)
+		m.probeSuccessor(now, 0)
+		m.streamEarly(now)
 	}
 }
 

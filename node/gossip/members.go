@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/view"
@@ -68,6 +69,19 @@ func (m *Machine) Hosts() map[netip.Addr]struct{} {
 		add(a.Addresses)
 	}
 	return hosts
+}
+
+// Untranslated reports whether a connection with a member runs between addresses that the two advertise, and neither
+// needs a relay. No NAT or proxy is then on its path.
+func (m *Machine) Untranslated(id pki.ID, local, remote netip.Addr) bool {
+	isAt := func(c *view.Contact, host netip.Addr) bool {
+		return len(c.Relays) == 0 && slices.ContainsFunc(c.Addresses, func(address string) bool {
+			ip, ok := ipOf(address)
+			return ok && ip == host
+		})
+	}
+	e := m.view.Get(id)
+	return e != nil && isAt(e.Contact, remote) && isAt(m.ownRecord, local)
 }
 
 // rebuildTrust replaces the data for verifying certificates. A member's minimum epoch is the highest of those in the

@@ -106,6 +106,8 @@ type ProbeRequest struct {
 type ProbeResponse struct {
 	Beat    IndexedBeat   // at index 0; Sequence 0 for none
 	Contact *view.Contact // nil if the caller has it
+
+	Suspected bool // the responder suspects the caller, or cannot reach it
 }
 
 // HintRequest reports suspected peers.

@@ -13,6 +13,7 @@ const (
 	calmIntervals     = 6                 // gossip intervals between exchanges while a full view is calm
 	idleIntervals     = 10                // the same while a whole view is idle
 	calmAtMost        = 10 * time.Second  // upper limit for both, unless the interval is longer
+	followFactor      = 3                 // stretches an idle interval further if all members have FeatureFollow
 	calmAfter         = time.Minute       // a view is calm or idle this long after the last change
 	doubtLasts        = 10 * time.Second  // a view is not idle for this long after the last sign of a possible failure
 	calmCheckInterval = 2 * checkInterval // between checks of a calm view
@@ -28,6 +29,8 @@ type pace struct {
 	wokenAt   time.Time // the last call of wake
 	doubtedAt time.Time // the last call of noteDoubt
 	calledAt  time.Time // the last call from a server-mode peer
+	idleSeen  time.Time // the last exchange with an idle partner
+	allFollow bool      // this node and all running members in its view have FeatureFollow
 	features  uint32    // as last published
 	nextDials time.Time // when a quiet node next makes the dials that can wait
 }
@@ -39,9 +42,23 @@ func (m *Machine) exchangeInterval(now time.Time) time.Duration {
 	case m.calm(now):
 		return slowed(m.cfg.Interval, calmIntervals)
 	case m.idle(now):
-		return slowed(m.cfg.Interval, idleIntervals)
+		return m.idleInterval(m.cfg.Interval)
 	}
 	return m.cfg.Interval
+}
+
+// idleInterval returns the time between the exchanges of an idle member with the given gossip interval. A member without
+// FeatureFollow would not allow for the longer one in its failure threshold.
+func (m *Machine) idleInterval(interval time.Duration) time.Duration {
+	if m.pace.allFollow {
+		return max(interval, followFactor*min(idleIntervals*interval, calmAtMost))
+	}
+	return slowed(interval, idleIntervals)
+}
+
+// relaxForIdlePeers raises the failure threshold for the slowest exchanges of an idle network.
+func (m *Machine) relaxForIdlePeers(now time.Time) {
+	m.detector.Relax(now, m.idleInterval(max(m.cfg.Interval, calmAtMost)))
 }
 
 // slowed multiplies an interval by factor, up to calmAtMost. It never shortens the interval.
@@ -109,6 +126,9 @@ func (m *Machine) endIdle(now time.Time) {
 	if m.pace.undisturbed(now) && m.mode() == pki.Server && !m.view.Full() && !m.quiet() {
 		m.nextExchange = earliest(m.nextExchange, now.Add(soonDelay))
 	}
+	if !m.follower.id.IsZero() {
+		m.follower.due = earliest(m.follower.due, now.Add(soonDelay)) // which ends the stream
+	}
 }
 
 // checkPace keeps the normal rate while the failure of some member would show only in heartbeat ages. It also
@@ -132,6 +152,11 @@ func (m *Machine) checkPace(now time.Time) {
 		return unprobed && liveness.Monitored(e) && e.QuietPace() == 0
 	}
 
+	cannotFollow := func(e *view.Entry) bool {
+		return e.Listed() && !e.State.Fallen() && e.Features&view.FeatureFollow == 0
+	}
+
+	m.pace.allFollow = m.ownRecord.Features&view.FeatureFollow != 0 && !slices.ContainsFunc(m.view.Entries(), cannotFollow)
 	if slices.ContainsFunc(m.view.Entries(), skippedByRing) {
 		m.noteDoubt(now)
 	}
@@ -142,19 +167,28 @@ func (m *Machine) checkPace(now time.Time) {
 	if m.idle(now) && now.Sub(m.pace.calledAt) > max(m.cfg.Interval, checkInterval)+roundSlack {
 		m.nextExchange = now // a ring probe is missing, so peers may suspect this node
 	}
-	if m.quiet() || m.idle(now) {
+	switch {
+	case m.quiet() && now.Sub(m.pace.idleSeen) < 2*m.cfg.Interval:
+		m.relaxForIdlePeers(now)
+	case m.quiet(), m.idle(now):
 		m.detector.Relax(now, m.exchangeInterval(now))
 	}
 }
 
-// features returns this node's feature flags. It omits FeatureIdle in strict mode, and on behalf of any of its clients
-// that lacks that flag, because other members do not list those clients.
+// features returns this node's feature flags. It omits FeatureIdle in strict mode. It also omits the flags for idle
+// networks that any of its clients lacks, because other members do not list those clients.
 func (m *Machine) features(now time.Time) uint32 {
-	clientCannotIdle := func(e *view.Entry) bool { return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0 }
-	clientNeedsAges := m.Whole(now) && slices.ContainsFunc(m.view.Entries(), clientCannotIdle)
+	const idleFlags = view.FeatureIdle | view.FeatureFollow
 	features := uint32(view.Features)
-	if m.cfg.Strict || clientNeedsAges {
+	if m.cfg.Strict {
 		features &^= view.FeatureIdle
+	}
+	if m.Whole(now) {
+		for _, e := range m.view.Entries() {
+			if !e.Server() && e.Listed() && !e.State.Fallen() {
+				features &^= idleFlags &^ e.Features
+			}
+		}
 	}
 	if m.cfg.Shares && m.mode() == pki.Server {
 		features |= view.FeatureShares

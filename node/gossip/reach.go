@@ -13,6 +13,7 @@ type reachHost interface {
 	Whole(now time.Time) bool
 	Isolated() bool
 	exchangeInterval(now time.Time) time.Duration
+	idleInterval(interval time.Duration) time.Duration
 
 	publish(now time.Time) error // a member record with the current addresses and relays
 	announceTo(now time.Time, id pki.ID)

@@ -41,7 +41,8 @@ func (rc *reachability) checkInbound(now time.Time) {
 		*check = inboundCheck{since: now}
 		return
 	}
-	calledRecently := now.Sub(check.since) < max(inboundQuiet, inboundExchanges*rc.host.exchangeInterval(now))
+	interval := min(rc.host.exchangeInterval(now), max(rc.cfg.Interval, calmAtMost)) // the ring calls more often than that
+	calledRecently := now.Sub(check.since) < max(inboundQuiet, inboundExchanges*interval)
 	if check.pending != "" || now.Before(check.next) || calledRecently {
 		return
 	}

@@ -154,7 +154,7 @@ func (rc *reachability) findDoubter(now time.Time) bool {
 		limit := reachConfirm
 		if p.called.After(p.linked) {
 			// A peer that has called once gets the time for two idle rounds through all of its active peers.
-			limit += 2 * MaxActive * slowed(rc.cfg.Interval, idleIntervals)
+			limit += 2 * MaxActive * rc.host.idleInterval(rc.cfg.Interval)
 		}
 		overdue := now.Sub(latest(p.called, p.linked)) > limit
 		e := rc.view.Get(id)

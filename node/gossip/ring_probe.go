@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -21,9 +22,41 @@ type ring struct {
 	quiet     []pki.ID  // the quieter peers before the successor, which this node watches too
 }
 
-// probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
-// successor is not the true one: some nodes would be probed by many peers, and others by none.
-func (m *Machine) probeSuccessor(now time.Time) {
+// advanceRing does the work of the ring that is due between two rounds.
+func (m *Machine) advanceRing(now time.Time) {
+	passed := func(t time.Time) bool { return !t.IsZero() && !now.Before(t) }
+	if passed(m.following.overdue) {
+		// A probe that met the failure would have been sent a round trip before the heartbeat was due.
+		m.resumeProbes(now, streamGrace+m.peerState(m.following.id).roundTrips.slowest)
+	}
+	if passed(m.follower.due) {
+		m.streamHeartbeat(now)
+	}
+	if passed(m.ring.control) {
+		m.ring.control = time.Time{}
+		m.sendControl(now)
+	}
+}
+
+// sendControl probes the quickest other peer while the ring probe is overdue. The answer shows that the fault is not this node's own.
+func (m *Machine) sendControl(now time.Time) {
+	var others []*view.Entry
+	for i, id := range m.active.ids {
+		if e := m.linked(i); liveness.Monitored(e) && id != m.ring.successor && !m.quieter(e) {
+			others = append(others, e)
+		}
+	}
+	if len(others) == 0 {
+		m.nextExchange = now // with a quiet peer, perhaps
+		return
+	}
+	byTimeout := func(a, b *view.Entry) int { return cmp.Compare(m.responseTimeout(a.ID), m.responseTimeout(b.ID)) }
+	m.sendProbe(now, slices.MinFunc(others, byTimeout))
+}
+
+// probeSuccessor sends the ring probe if it is due, and takes the time late from its timeout. A partial view sends
+// none, because its successor is not the true one: some nodes would be probed by many peers, and others by none.
+func (m *Machine) probeSuccessor(now time.Time, late time.Duration) {
 	if now.Before(m.ring.next) || m.mode() != pki.Server || m.busy(now) {
 		return
 	}
@@ -43,13 +76,21 @@ func (m *Machine) probeSuccessor(now time.Time) {
 		}
 	}
 
-	if e != nil {
-		m.ring.successor = e.ID
-		m.ring.answered = previous.answered && previous.successor == e.ID
-		m.sendProbe(now, e)
-		if m.idle(now) {
-			m.ring.control = now.Add(m.effects.lastSend().Timeout / 3)
-		}
+	if e == nil {
+		return
+	}
+	m.ring.successor = e.ID
+	m.ring.answered = previous.answered && previous.successor == e.ID
+	if m.follows(now, e.ID) {
+		return
+	}
+
+	m.stopFollowing()
+	m.sendProbe(now, e)
+	probe := m.effects.lastSend()
+	probe.Timeout -= min(late, probe.Timeout/2)
+	if m.idle(now) {
+		m.ring.control = now.Add(probe.Timeout / 3)
 	}
 }
 

@@ -565,10 +565,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 	})
 }
 
-// Relay support adds at most 5% to the idle traffic of reachable nodes. Three nodes are the worst case, because they have
-// the least other traffic. Each tests its addresses once in the ten minutes that are measured.
-//
-// The measured increase is about 2%.
+// Relay support adds at most 10 B/s to the idle traffic of a reachable node, which tests its addresses once in the ten
+// minutes that are measured.
 func TestIdleCostOfRelaySupport(t *testing.T) {
 	testenv.Long(t)
 	traffic := func(change func(*testNode)) (bytes float64) {
@@ -589,9 +587,10 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 	}
 	with := traffic(func(*testNode) {})
 	without := traffic(func(tn *testNode) { tn.cfg.Relay = config.Relay{} })
-	t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1))
-	if with > 1.05*without {
-		t.Error("relay support adds more than 5% to idle traffic")
+	added := (with - without) / 3 / (10 * time.Minute).Seconds()
+	t.Logf("idle traffic rises by %.1f B/s", added)
+	if added > 10 {
+		t.Errorf("relay support adds %.1f B/s to the idle traffic of a node, want at most 10", added)
 	}
 }
 

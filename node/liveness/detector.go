@@ -130,6 +130,9 @@ func OneWay(e *view.Entry) bool {
 	return e.Unreachable && e.Born().After(e.UnreachedAt.Add(refuteSlack))
 }
 
+// DirectLearned reports whether enough peers have reported their own heartbeats to detect a stall quickly.
+func (j *Detector) DirectLearned() bool { return j.detector.DirectLearned() }
+
 // Repaced discards what was learned about a peer that has declared another heartbeat interval.
 func (j *Detector) Repaced(id pki.ID) { j.detector.Forget(id) }
 

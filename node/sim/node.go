@@ -51,6 +51,7 @@ type node struct {
 	rejects  bool            // while its port is cut, calls are refused instead of dropped
 	held     []*flight       // requests held back while it is blocked
 	inbox    []event         // events that arrived while it was stopped or blocked
+	stream   *stream         // to its latest follower
 	inUse    skew            // clock skew since it started
 	skew     skew            // clock skew from its next start: a running node's clock never jumps
 	loss     float64         // its own loss rate, in addition to the world's
@@ -388,6 +389,12 @@ func (n *node) flush() {
 		n.send(s)
 	}
 	n.w.spare.Done(e.Sends)
+	if e.Follow != nil {
+		n.follow(*e.Follow)
+	}
+	if e.Streamed != nil {
+		n.stream.send(e.Streamed.Response)
+	}
 	for _, ev := range e.Notices {
 		n.w.onEvent(n, ev)
 	}

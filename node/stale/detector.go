@@ -200,16 +200,21 @@ func (l *pool) forget(at int) {
 // The tenth of the peers with the largest ratios is ignored (at least one peer, unless it is the only
 // one), so a few deliberately slow peers cannot raise the result.
 func (l *pool) tolerance(d *Detector, initial, least, margin float64) float64 {
-	if l.peers == 0 {
+	if !l.hasEnough(d) {
 		return initial
+	}
+	return min(maxTolerance, max(least, margin*float64(l.top)))
+}
+
+// hasEnough reports whether there are enough ratios to learn a tolerance from.
+func (l *pool) hasEnough(d *Detector) bool {
+	if l.peers == 0 {
+		return false
 	}
 	if l.changed {
 		l.measure(d)
 	}
-	if l.samples < minRatios {
-		return initial
-	}
-	return min(maxTolerance, max(least, margin*float64(l.top)))
+	return l.samples >= minRatios
 }
 
 // tolerance returns the tolerance factor for gossiped ages.

@@ -136,6 +136,9 @@ func (d *Detector) Fell(id pki.ID) {
 	}
 }
 
+// DirectLearned reports whether [Detector.Direct] has learned its tolerance, which is generous until then.
+func (d *Detector) DirectLearned() bool { return d.direct.hasEnough(d) }
+
 // Direct returns the threshold for a heartbeat age that the peer reports itself. Such an age
 // includes no gossip delay, so this is much lower than the threshold for gossiped ages. Under the
 // basic rule, it is infinite.

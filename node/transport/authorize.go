@@ -33,6 +33,7 @@ func Table() []Rule {
 		{Method: gossippb.Gossip_Exchange_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Ping_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Probe_FullMethodName, Client: true, Server: true},
+		{Method: gossippb.Gossip_Follow_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Hint_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Signature_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Query_FullMethodName, Client: true, Server: true},

@@ -51,7 +51,8 @@ type connection struct {
 	lastRead atomic.Int64   // Unix nanoseconds; when it last received anything
 	silent   atomic.Int32   // calls of Registry.CloseSilent since the last traffic
 
-	pingedUntil time.Time // if inbound, when gRPC may stop pinging it because of its age
+	pingable    atomic.Pointer[pingable] // set after the handshake if it is inbound and the server only gossips
+	pingedUntil time.Time                // if inbound, when gRPC may stop pinging it because of its age
 
 	// Used if it has an owner, and acknowledged also if it is direct. Only Pool.Review accesses watch.
 	sent         sentCalls

@@ -201,6 +201,10 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	if c.calls != nil && open.isMember() { // the notices show which services exist
 		secured = drain.WatchRestart(c.calls.Drains().Wrap(secured), true, open.calls().load.CallerRestarts)
 	}
+	if c.calls == nil && open.isMember() {
+		open.pingable.Store(newPingable(secured))
+		secured = open.pingable.Load()
+	}
 	return secured, info, nil
 }
 

@@ -71,8 +71,8 @@ func tune(conn net.Conn) {
 // tcpKeepaliveTime is how long a connection between two nodes is idle before TCP probes it.
 const tcpKeepaliveTime = 5 * time.Minute
 
-// relaxKeepalive replaces Go's default TCP keepalive period of 15 s. The server side sends a gRPC
-// keepalive every keepaliveTime, which detects dead connections and keeps NAT mappings open.
+// relaxKeepalive replaces Go's default TCP keepalive period of 15 s. The server's pings already
+// detect dead connections and keep NAT mappings open.
 func relaxKeepalive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAlivePeriod(tcpKeepaliveTime) // a failure only costs traffic

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -46,8 +47,9 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 
 	desc.Streams = slices.Clone(desc.Streams)
 	for i, m := range desc.Streams {
+		name := "/" + desc.ServiceName + "/" + m.StreamName
 		recvLimit := MaxMessage
-		if "/"+desc.ServiceName+"/"+m.StreamName == gossippb.Gossip_Query_FullMethodName {
+		if name == gossippb.Gossip_Query_FullMethodName {
 			recvLimit = maxQuery
 		}
 		desc.Streams[i].Handler = func(impl any, s grpc.ServerStream) error {
@@ -55,12 +57,28 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 			if err != nil {
 				return err
 			}
+			if name == gossippb.Gossip_Follow_FullMethodName {
+				leave = sync.OnceFunc(leave)
+				s = restingStream{s, leave}
+			}
 			defer leave()
 			return m.Handler(impl, boundedStream{s, recvLimit})
 		}
 	}
 
 	return &desc
+}
+
+// A restingStream stops counting as a call in flight once its request has arrived. A stream of heartbeats would otherwise
+// make an idle node seem busy. The state machine keeps only one of them open.
+type restingStream struct {
+	grpc.ServerStream
+	leave func()
+}
+
+func (s restingStream) RecvMsg(m any) error {
+	defer s.leave()
+	return s.ServerStream.RecvMsg(m)
 }
 
 // decodeBounded receives one message with decode and unmarshals it into v, unless it is larger than limit bytes.

@@ -130,9 +130,10 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	recoverer := recoverer{panics.New(c.Log)}
 
 	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge, limits: c.Limits}
-	pingTimeout := keepaliveTimeout
+	pingTime, pingTimeout := directKeepaliveTime, keepaliveTimeout
 	if c.servesPrograms() {
 		creds.calls = c.Calls
+		pingTime = keepaliveTime
 		pingTimeout = patience.MaxHold // Pool.Review closes most connections much earlier
 	}
 
@@ -145,7 +146,7 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 		grpc.Creds(creds),
 		grpc.UnknownServiceHandler(c.unknown),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			MaxConnectionAge: c.MaxConnectionAge, Time: keepaliveTime, Timeout: pingTimeout,
+			MaxConnectionAge: c.MaxConnectionAge, Time: pingTime, Timeout: pingTimeout,
 		}),
 		grpc.ChainUnaryInterceptor(recoverer.unary, c.Registry.traffic.answered, authorizer.unary),
 		grpc.ChainStreamInterceptor(recoverer.stream, authorizer.stream),

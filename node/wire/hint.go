@@ -111,6 +111,7 @@ func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) 
 // probeResponse validates the response to a probe. Its heartbeat and its member record are both
 // optional, but must match if both are present.
 func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossip.ProbeResponse, err error) {
+	m.Suspected = pb.GetSuspected()
 	if m.Beat, err = parseOwnHeartbeat(pb.GetBeat()); err != nil || pb.GetContact() == nil {
 		return m, err
 	}
@@ -121,7 +122,7 @@ func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossi
 }
 
 func probeResponseBytes(m gossip.ProbeResponse) *gossippb.ProbeResponse {
-	pb := &gossippb.ProbeResponse{Beat: ownHeartbeatBytes(m.Beat)}
+	pb := &gossippb.ProbeResponse{Beat: ownHeartbeatBytes(m.Beat), Suspected: m.Suspected}
 	if m.Contact != nil {
 		pb.Contact = Envelope(m.Contact.Sealed)
 	}

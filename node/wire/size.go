@@ -58,6 +58,9 @@ func probeResponseSize(m gossip.ProbeResponse) (n int) {
 	if m.Contact != nil {
 		n = envelopeSize(m.Contact.Sealed)
 	}
+	if m.Suspected {
+		n += 1 + protowire.SizeVarint(1)
+	}
 	return n + probeHeartbeatSize(m.Beat)
 }
 

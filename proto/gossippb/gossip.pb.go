@@ -2082,7 +2082,9 @@ type ProbeResponse struct {
 	// The responder's latest heartbeat, if it has one.
 	Beat []byte `protobuf:"bytes,1,opt,name=beat,proto3" json:"beat,omitempty"`
 	// The responder's member record, if the caller has a different one.
-	Contact       *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
+	Contact *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The responder suspects the caller, or cannot reach it.
+	Suspected     bool `protobuf:"varint,3,opt,name=suspected,proto3" json:"suspected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2129,6 +2131,13 @@ func (x *ProbeResponse) GetContact() *Envelope {
 		return x.Contact
 	}
 	return nil
+}
+
+func (x *ProbeResponse) GetSuspected() bool {
+	if x != nil {
+		return x.Suspected
+	}
+	return false
 }
 
 type HintRequest struct {
@@ -5284,10 +5293,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\fPushResponse\"<\n" +
 	"\fProbeRequest\x12\x18\n" +
 	"\acontact\x18\x01 \x01(\rR\acontact\x12\x12\n" +
-	"\x04beat\x18\x02 \x01(\fR\x04beat\"V\n" +
+	"\x04beat\x18\x02 \x01(\fR\x04beat\"t\n" +
 	"\rProbeResponse\x12\x12\n" +
 	"\x04beat\x18\x01 \x01(\fR\x04beat\x121\n" +
-	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\";\n" +
+	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x1c\n" +
+	"\tsuspected\x18\x03 \x01(\bR\tsuspected\";\n" +
 	"\vHintRequest\x12\x14\n" +
 	"\x05hints\x18\x01 \x01(\fR\x05hints\x12\x16\n" +
 	"\x06exited\x18\x02 \x01(\x06R\x06exited\"\xac\x01\n" +
@@ -5516,15 +5526,15 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
 	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xf4\n" +
-	"\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xbb\v\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
 	"\bExchange\x12\x1e.g2g.gossip.v1.ExchangeRequest\x1a\x1f.g2g.gossip.v1.ExchangeResponse\x12?\n" +
 	"\x04Push\x12\x1a.g2g.gossip.v1.PushRequest\x1a\x1b.g2g.gossip.v1.PushResponse\x12T\n" +
 	"\vNominations\x12!.g2g.gossip.v1.NominationsRequest\x1a\".g2g.gossip.v1.NominationsResponse\x12?\n" +
 	"\x04Ping\x12\x1a.g2g.gossip.v1.PingRequest\x1a\x1b.g2g.gossip.v1.PingResponse\x12B\n" +
-	"\x05Probe\x12\x1b.g2g.gossip.v1.ProbeRequest\x1a\x1c.g2g.gossip.v1.ProbeResponse\x12?\n" +
+	"\x05Probe\x12\x1b.g2g.gossip.v1.ProbeRequest\x1a\x1c.g2g.gossip.v1.ProbeResponse\x12E\n" +
+	"\x06Follow\x12\x1b.g2g.gossip.v1.ProbeRequest\x1a\x1c.g2g.gossip.v1.ProbeResponse0\x01\x12?\n" +
 	"\x04Hint\x12\x1a.g2g.gossip.v1.HintRequest\x1a\x1b.g2g.gossip.v1.HintResponse\x12B\n" +
 	"\x05Reach\x12\x1b.g2g.gossip.v1.ReachRequest\x1a\x1c.g2g.gossip.v1.ReachResponse\x12N\n" +
 	"\tSignature\x12\x1f.g2g.gossip.v1.SignatureRequest\x1a .g2g.gossip.v1.SignatureResponse\x12D\n" +
@@ -5681,41 +5691,43 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	33, // 57: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
 	25, // 58: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
 	21, // 59: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	23, // 60: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	27, // 61: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 62: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	53, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	37, // 64: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	40, // 65: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
-	45, // 66: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	42, // 67: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	47, // 68: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	49, // 69: g2g.gossip.v1.Gossip.Offer:input_type -> g2g.gossip.v1.OfferRequest
-	51, // 70: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 71: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	31, // 72: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
-	5,  // 73: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 74: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 75: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 76: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	35, // 77: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 78: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 79: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 80: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 81: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 82: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	54, // 83: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	38, // 84: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	41, // 85: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	46, // 86: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	43, // 87: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	48, // 88: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	50, // 89: g2g.gossip.v1.Gossip.Offer:output_type -> g2g.gossip.v1.OfferResponse
-	52, // 90: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 91: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	32, // 92: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
-	73, // [73:93] is the sub-list for method output_type
-	53, // [53:73] is the sub-list for method input_type
+	21, // 60: g2g.gossip.v1.Gossip.Follow:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 61: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 62: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 63: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	53, // 64: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	37, // 65: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	40, // 66: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	45, // 67: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	42, // 68: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	47, // 69: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	49, // 70: g2g.gossip.v1.Gossip.Offer:input_type -> g2g.gossip.v1.OfferRequest
+	51, // 71: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 72: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	31, // 73: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
+	5,  // 74: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 75: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 76: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 77: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	35, // 78: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 79: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 80: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	22, // 81: g2g.gossip.v1.Gossip.Follow:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 82: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 83: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 84: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	54, // 85: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	38, // 86: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	41, // 87: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	46, // 88: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	43, // 89: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	48, // 90: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	50, // 91: g2g.gossip.v1.Gossip.Offer:output_type -> g2g.gossip.v1.OfferResponse
+	52, // 92: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 93: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	32, // 94: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
+	74, // [74:95] is the sub-list for method output_type
+	53, // [53:74] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
 	53, // [53:53] is the sub-list for extension extendee
 	0,  // [0:53] is the sub-list for field type_name

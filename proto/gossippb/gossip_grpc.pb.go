@@ -141,6 +141,7 @@ const (
 	Gossip_Nominations_FullMethodName = "/g2g.gossip.v1.Gossip/Nominations"
 	Gossip_Ping_FullMethodName        = "/g2g.gossip.v1.Gossip/Ping"
 	Gossip_Probe_FullMethodName       = "/g2g.gossip.v1.Gossip/Probe"
+	Gossip_Follow_FullMethodName      = "/g2g.gossip.v1.Gossip/Follow"
 	Gossip_Hint_FullMethodName        = "/g2g.gossip.v1.Gossip/Hint"
 	Gossip_Reach_FullMethodName       = "/g2g.gossip.v1.Gossip/Reach"
 	Gossip_Signature_FullMethodName   = "/g2g.gossip.v1.Gossip/Signature"
@@ -179,6 +180,9 @@ type GossipClient interface {
 	// Probe sends the caller's latest heartbeat and returns the responder's, so that each node can
 	// check that the other is making progress.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
+	// Follow replaces the ring probe in an idle network. The responder answers once per round, until
+	// it is not idle or the caller sends a Probe. The request carries no heartbeat.
+	Follow(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProbeResponse], error)
 	// Hint reports peers that the caller suspects have failed. The responder does not treat a hint as
 	// proof and probes those peers itself.
 	Hint(ctx context.Context, in *HintRequest, opts ...grpc.CallOption) (*HintResponse, error)
@@ -279,6 +283,25 @@ func (c *gossipClient) Probe(ctx context.Context, in *ProbeRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *gossipClient) Follow(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProbeResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[0], Gossip_Follow_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ProbeRequest, ProbeResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_FollowClient = grpc.ServerStreamingClient[ProbeResponse]
+
 func (c *gossipClient) Hint(ctx context.Context, in *HintRequest, opts ...grpc.CallOption) (*HintResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HintResponse)
@@ -311,7 +334,7 @@ func (c *gossipClient) Signature(ctx context.Context, in *SignatureRequest, opts
 
 func (c *gossipClient) Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[0], Gossip_Query_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[1], Gossip_Query_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -370,7 +393,7 @@ func (c *gossipClient) Revocations(ctx context.Context, in *RevocationsRequest, 
 
 func (c *gossipClient) Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[1], Gossip_Transfer_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[2], Gossip_Transfer_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -403,7 +426,7 @@ func (c *gossipClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc
 
 func (c *gossipClient) Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[2], Gossip_Relay_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[3], Gossip_Relay_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -416,7 +439,7 @@ type Gossip_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResponse]
 
 func (c *gossipClient) Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[3], Gossip_Inspect_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[4], Gossip_Inspect_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -456,6 +479,9 @@ type GossipServer interface {
 	// Probe sends the caller's latest heartbeat and returns the responder's, so that each node can
 	// check that the other is making progress.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
+	// Follow replaces the ring probe in an idle network. The responder answers once per round, until
+	// it is not idle or the caller sends a Probe. The request carries no heartbeat.
+	Follow(*ProbeRequest, grpc.ServerStreamingServer[ProbeResponse]) error
 	// Hint reports peers that the caller suspects have failed. The responder does not treat a hint as
 	// proof and probes those peers itself.
 	Hint(context.Context, *HintRequest) (*HintResponse, error)
@@ -513,6 +539,9 @@ func (UnimplementedGossipServer) Ping(context.Context, *PingRequest) (*PingRespo
 }
 func (UnimplementedGossipServer) Probe(context.Context, *ProbeRequest) (*ProbeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
+}
+func (UnimplementedGossipServer) Follow(*ProbeRequest, grpc.ServerStreamingServer[ProbeResponse]) error {
+	return status.Error(codes.Unimplemented, "method Follow not implemented")
 }
 func (UnimplementedGossipServer) Hint(context.Context, *HintRequest) (*HintResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hint not implemented")
@@ -681,6 +710,17 @@ func _Gossip_Probe_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Gossip_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ProbeRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(GossipServer).Follow(m, &grpc.GenericServerStream[ProbeRequest, ProbeResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_FollowServer = grpc.ServerStreamingServer[ProbeResponse]
 
 func _Gossip_Hint_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HintRequest)
@@ -949,6 +989,11 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Follow",
+			Handler:       _Gossip_Follow_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "Query",
 			Handler:       _Gossip_Query_Handler,

@@ -198,7 +198,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 	n.ports.ServeGossip(port, gossipConfig, transport.GossipService{
 		ID: n.Self.ID(), Gate: m.Gate, Registry: m.Registry,
 		Handler: handler, Queries: n.Queries.Engine, Giver: n.Replicator, Keeper: n.Replicator,
-		Relaying: n.Relays.Service(), Inspectable: n.Inspection,
+		Relaying: n.Relays.Service(), Inspectable: n.Inspection, Followed: n.Loop, Stopping: n.Life.Stopping,
 	})
 	n.ports.ServeRegistration(registerListener, registerConfig, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.Enroller})
 }

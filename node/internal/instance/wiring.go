@@ -90,7 +90,8 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 	})
 
 	n.Loop.Wire(driver.Network{
-		Call: n.Self.Call, Explain: n.Self.Explain, Classify: n.Self.Classify, DialSeed: n.Dialer.DialSeed, CheckSender: n.Self.CheckSender,
+		Call: n.Self.Call, Follow: n.Self.Follow, Explain: n.Self.Explain, Classify: n.Self.Classify,
+		DialSeed: n.Dialer.DialSeed, CheckSender: n.Self.CheckSender,
 	}, n.hooks()...)
 	return nil
 }

@@ -18,10 +18,13 @@ const (
 	maxIdle  = 2   // workers that wait for another call
 )
 
-// A Network is how the loop reaches peers. Call and DialSeed block, and run outside the loop.
+// A Network is how the loop reaches peers. Call, Follow and DialSeed block, and run outside the loop.
 type Network struct {
 	// Call makes one of the machine's calls, and ignores its timeout.
 	Call func(context.Context, gossip.Send) (gossip.Message, error)
+
+	// Follow passes the responses of a stream of heartbeats to receive, until the stream ends.
+	Follow func(ctx context.Context, f gossip.Follow, receive func(gossip.ProbeResponse)) error
 
 	// Explain adds what is known about the connection to the error of a call.
 	Explain func(to pki.ID, err error) error

@@ -83,6 +83,7 @@ type Loop struct {
 	machine    *gossip.Machine // nil without a network
 	networkID  pki.NetworkID
 	periodicAt time.Time
+	streams    streams
 	fatal      error
 }
 
@@ -308,6 +309,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 	for _, v := range effects.Visits {
 		l.dialSeed(v)
 	}
+	l.applyStreams(&effects)
 
 	if j != nil {
 		close(j.done)

@@ -206,6 +206,7 @@ func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
 	m := s.Member()
 	m.Registry.CloseOut(s.Trust(), now)
 	m.Registry.CloseSilent(int32(SilentCaller / driver.Period))
+	m.Registry.KeepAlive(now, now.Add(driver.Period), machine.Untranslated)
 	if isMember := machine.Evicted(now) == ""; isMember != s.order.now.Load().own.isMember() {
 		s.order.changed.Store(true)
 	}
