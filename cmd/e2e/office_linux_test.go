@@ -33,6 +33,20 @@ func (h *host) background(script string) *os.Process {
 	return c.Process
 }
 
+// runSSHD is a shell script for a new mount namespace. It runs sshd at the address $1, with the file $0/key as the key of
+// both the host and the user.
+const runSSHD = `mount -t tmpfs none /run; mkdir /run/sshd
+	exec "$(command -v sshd)" -De -f /dev/null -h "$0/key" -o AuthorizedKeysFile="$0/key.pub" \
+		-o ListenAddress="$1" -o StrictModes=no -o PidFile=none`
+
+// sshOptions returns the options with which ssh logs in to the server of runSSHD.
+func sshOptions(key string) []string {
+	return []string{
+		"-F", "/dev/null", "-i", key, "-o", "BatchMode=yes", "-o", "LogLevel=ERROR",
+		"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
+	}
+}
+
 // startSSH runs sshd on port 22 of one of the host's addresses until the test ends. Once it listens, startSSH
 // returns a shell command that logs in, without the destination.
 func (h *host) startSSH(ip string) string {
@@ -41,11 +55,9 @@ func (h *host) startSSH(ip string) string {
 	h.need("create a mount namespace", "unshare --mount mount -t tmpfs none /run")
 	dir := h.t.TempDir()
 	h.sh("cd " + dir + "; ssh-keygen -q -t ed25519 -N '' -f key")
-	h.background(`exec unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir /run/sshd
-		exec "$(command -v sshd)" -De -f /dev/null -h "$0/key" -o AuthorizedKeysFile="$0/key.pub" \
-			-o ListenAddress="$1" -o StrictModes=no -o PidFile=none' ` + dir + " " + ip)
+	h.background(fmt.Sprintf("exec unshare --mount sh -ec '%s' %s %s", runSSHD, dir, ip))
 	pollUntil(h.t, clitest.Timeout, func() error { return h.shell("ss -Htln sport 22 | grep -q .").Run() })
-	return "ssh -F /dev/null -i " + dir + "/key -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR"
+	return "ssh " + strings.Join(sshOptions(dir+"/key"), " ")
 }
 
 // TestSSHThroughAProxy reaches a member whose only way out is an HTTP proxy that allows port 443:

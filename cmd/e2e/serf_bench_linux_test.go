@@ -34,25 +34,11 @@ func BenchmarkSerf(b *testing.B) {
 	report := func(figure string, g2gAndSerf [2]float64) {
 		fmt.Printf("%-32s g2g %7.2f  Serf %7.2f  ratio %.2f\n", figure, g2gAndSerf[0], g2gAndSerf[1], g2gAndSerf[0]/g2gAndSerf[1])
 	}
-	wait := func(d time.Duration) {
-		ticker := time.NewTicker(d)
-		defer ticker.Stop()
-		<-ticker.C
-	}
-	totals := func() (all [2][]float64) {
-		for i, r := range rivals {
-			all[i] = r.totals()
-		}
-		return all
-	}
 
-	// Let both networks become idle, and then measure one minute. The figures are per member.
-	wait(4 * time.Minute)
-	before := totals()
-	wait(time.Minute)
-	after := totals()
+	letPass(4 * time.Minute) // until both networks are idle
+	costs := idleCosts(rivals[:], 3*time.Minute)
 	for i, figure := range []string{"KB sent per second", "packets per second", "CPU, ms per second"} {
-		report(figure, [2]float64{(after[0][i] - before[0][i]) / 60 / members, (after[1][i] - before[1][i]) / 60 / members})
+		report(figure, [2]float64{costs[0][i], costs[1][i]})
 	}
 	for _, measure := range []string{"Rss", "Anonymous"} {
 		report("memory, MB ("+measure+")", [2]float64{rivals[0].memory(measure), rivals[1].memory(measure)})
@@ -66,15 +52,39 @@ func BenchmarkSerf(b *testing.B) {
 				both.Go(func() { seconds[i] = append(seconds[i], r.detect(b, signal).Seconds()) })
 			}
 			both.Wait()
-			wait(70 * time.Second) // until g2g is idle again
+			letPass(70 * time.Second) // until g2g is idle again
 		}
 		report(fmt.Sprintf("seconds to detect %q", signal), [2]float64{median(seconds[0]), median(seconds[1])})
 		b.Logf("%s: g2g %.1f, Serf %.1f", signal, seconds[0], seconds[1])
 	}
 }
 
-func startG2GRival(b *testing.B, n int) *rival {
-	r, binary := &rival{host: newHost(b), failed: `msg=dead .* name=%s\b`}, buildG2G(b)
+// letPass waits for a time that is part of a measurement.
+func letPass(d time.Duration) {
+	ticker := time.NewTicker(d)
+	defer ticker.Stop()
+	<-ticker.C
+}
+
+// idleCosts measures the rates of [rival.totals] for each network, per member and second.
+func idleCosts(rivals []*rival, period time.Duration) (costs [][]float64) {
+	for _, r := range rivals {
+		costs = append(costs, r.totals())
+	}
+	letPass(period)
+	for i, r := range rivals {
+		for figure, total := range r.totals() {
+			costs[i][figure] = (total - costs[i][figure]) / period.Seconds() / float64(len(r.members))
+		}
+	}
+	return costs
+}
+
+func startG2GRival(b *testing.B, n int) *rival { return startRivalOf(b, buildG2G(b), n) }
+
+// startRivalOf starts a network of nodes that run a g2g binary.
+func startRivalOf(b *testing.B, binary string, n int) *rival {
+	r := &rival{host: newHost(b), failed: `msg=dead .* name=%s\b`}
 	for i := range n {
 		s := newSite(b, fmt.Sprint("n", i))
 		s.enter, s.binary = r.host.enter(), binary

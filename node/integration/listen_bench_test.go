@@ -1,11 +1,12 @@
 package integration
 
 import (
+	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"io"
 	"net"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,27 +17,49 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// acknowledge reads each connection to its end, answers with one byte and closes it.
+// acknowledge answers each request of a connection with one byte. A request begins with its size.
 func acknowledge(l net.Listener) {
-	buffers := sync.Pool{New: func() any { return new([32 << 10]byte) }}
 	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 		go func() {
 			defer conn.Close()
-			buffer := buffers.Get().(*[32 << 10]byte)
-			defer buffers.Put(buffer)
-			for err := error(nil); err == nil; {
-				_, err = conn.Read(buffer[:])
+			for size := int32(0); binary.Read(conn, binary.BigEndian, &size) == nil; {
+				_, _ = io.CopyN(io.Discard, conn, int64(size)-4) // after a failure, the next read fails too
+				_, _ = conn.Write([]byte{1})
 			}
-			_, _ = conn.Write([]byte{1})
 		}()
 	}
 }
 
+// A listenLoad is the work of one iteration of BenchmarkListen.
+type listenLoad struct {
+	name            string
+	conns, requests int // one after another
+	size            int // of a request
+}
+
+// apply returns the time that the load takes.
+func (l listenLoad) apply(b *testing.B, dial dialFunc) time.Duration {
+	chunk, answer := make([]byte, min(l.size, 64<<10)), make([]byte, 1)
+	binary.BigEndian.PutUint32(chunk, uint32(l.size))
+	began := time.Now()
+	for range l.conns {
+		conn := testutil.Must(dial(b.Context()))
+		for range l.requests {
+			for range l.size / len(chunk) {
+				testutil.Must(conn.Write(chunk))
+			}
+			testutil.Must(io.ReadFull(conn, answer))
+		}
+		testutil.NoError(b, conn.Close())
+	}
+	return time.Since(began)
+}
+
 // BenchmarkListen compares connections between two nodes with plain crypto/tls connections that
-// authenticate both ends. Each iteration measures both, and the results are medians.
+// authenticate both ends. Each iteration measures both, and the results are the median times of a request.
 //
-// An iteration sends 256 MiB in writes of 64 KiB, or opens 200 connections that each carry one byte both ways. Every
-// TLS connection makes a full TLS 1.3 handshake with Ed25519 certificates, whereas only g2g's first dial makes one.
+// Requests are sent in writes of up to 64 KiB. Every TLS connection makes a full TLS 1.3 handshake with Ed25519
+// certificates, whereas only g2g's first dial makes one.
 func BenchmarkListen(b *testing.B) {
 	far, near := benchNode(b, "far", instance.Options{}, func(*config.Config) {}), benchNode(b, "near", instance.Options{}, func(*config.Config) {})
 	token, _, err := far.Nominate(b.Context(), node.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
@@ -47,40 +70,30 @@ func BenchmarkListen(b *testing.B) {
 	defer plain.Close()
 	go acknowledge(ours)
 	go acknowledge(plain)
-	dials := [2]func() (net.Conn, error){
-		func() (net.Conn, error) { return near.DialContext(b.Context(), "tcp", ours.Addr().String()) },
-		func() (net.Conn, error) { return tls.Dial("tcp", plain.Addr().String(), static) },
+
+	dials := [2]dialFunc{
+		func(ctx context.Context) (net.Conn, error) { return near.DialContext(ctx, "tcp", ours.Addr().String()) },
+		func(context.Context) (net.Conn, error) { return tls.Dial("tcp", plain.Addr().String(), static) },
 	}
-	for _, load := range []struct {
-		name, unit          string
-		conns, writes, size int
-		amount              float64 // the work of one iteration, in megabytes or connections
-	}{
-		{"bulk", "MB/s", 1, 4096, 64 << 10, 4096 * 64 << 10 / 1e6},
-		{"connect", "conns/s", 200, 1, 1, 200},
+	for _, load := range []listenLoad{
+		{name: "connect", conns: 200, requests: 1, size: 4},
+		{name: "request=100B", conns: 1, requests: 2000, size: 100},
+		{name: "request=1kB", conns: 1, requests: 2000, size: 1000},
+		{name: "bulk=25MiB", conns: 1, requests: 1, size: 25 << 20},
+		{name: "bulk=250MiB", conns: 1, requests: 1, size: 250 << 20},
 	} {
 		b.Run(load.name, func(b *testing.B) {
-			var rates [2][]float64 // in the order of dials: g2g, then TLS
-			var ratios []float64
-			data := make([]byte, load.size)
+			results := map[string][]float64{}
 			for b.Loop() {
+				var micros [2]float64
 				for i, dial := range dials {
-					began := time.Now()
-					for range load.conns {
-						conn := testutil.Must(dial())
-						for range load.writes {
-							testutil.Must(conn.Write(data))
-						}
-						testutil.NoError(b, conn.(interface{ CloseWrite() error }).CloseWrite())
-						testutil.Must(io.ReadFull(conn, data[:1]))
-						_ = conn.Close()
-					}
-					rates[i] = append(rates[i], load.amount/time.Since(began).Seconds())
+					micros[i] = load.apply(b, dial).Seconds() * 1e6 / float64(load.conns*load.requests)
 				}
-				iteration := len(ratios)
-				ratios = append(ratios, rates[0][iteration]/rates[1][iteration])
+				for unit, value := range map[string]float64{"g2g-µs": micros[0], "tls-µs": micros[1], "ratio": micros[0] / micros[1]} {
+					results[unit] = append(results[unit], value)
+				}
 			}
-			for unit, values := range map[string][]float64{"g2g-" + load.unit: rates[0], "tls-" + load.unit: rates[1], "ratio": ratios} {
+			for unit, values := range results {
 				slices.Sort(values)
 				b.ReportMetric(values[len(values)/2], unit)
 			}
