@@ -2,7 +2,10 @@ package dataset
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +27,10 @@ type values struct {
 	selected bool // the user has chosen the columns, so the data of new keys is not wanted
 	depth    int  // of the open arrays around the records
 	inArray  bool // the records are elements of an array
+
+	// Each record reuses the memory of these.
+	raw     []byte
+	decoder jsontext.Decoder
 }
 
 // next returns the next JSON array or object as a record. Malformed JSON yields a record with a
@@ -120,20 +127,23 @@ func (v *values) skipLine() error {
 
 // value reads an array or an object to its end, given its opening bracket, which is already consumed.
 // It only matches brackets and does not validate the JSON. If the input ends first, it returns a
-// problem instead of the text.
-func (v *values) value(first byte) (text, problem string, err error) {
-	all := []byte{first}
+// problem instead of the text. The text is valid until the next call.
+func (v *values) value(first byte) (text []byte, problem string, err error) {
+	v.raw = append(v.raw[:0], first)
 	depth := 1
 	inString := false
 	escaped := false
 	for startLine := v.line; depth > 0; {
+		if !escaped {
+			v.raw = append(v.raw, v.ordinary(MaxRecord-len(v.raw))...)
+		}
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
 			v.depth = 0 // avoid a second error
-			return "", "unterminated JSON array or object", nil
+			return nil, "unterminated JSON array or object", nil
 		}
 		if err != nil {
-			return "", "", err
+			return nil, "", err
 		}
 
 		switch {
@@ -150,47 +160,81 @@ func (v *values) value(first byte) (text, problem string, err error) {
 			depth--
 		}
 
-		all = append(all, c)
-		if len(all) > MaxRecord {
-			return "", "", recordTooLong(startLine,
+		v.raw = append(v.raw, c)
+		if len(v.raw) > MaxRecord {
+			return nil, "", recordTooLong(startLine,
 				keyedHint(".[]")+"; if one key, such as data, holds all of them, use '.data[]' instead")
 		}
 	}
-	return string(all), "", nil
+	return v.raw, "", nil
+}
+
+// special marks line breaks, and the characters that decide where an array or object ends.
+var special = [256]bool{'"': true, '\\': true, '[': true, ']': true, '{': true, '}': true, '\n': true}
+
+// ordinary consumes the buffered characters before the next special one, up to a limit. They are valid until the next read.
+func (v *values) ordinary(limit int) []byte {
+	run, _ := v.text.Peek(min(limit, v.text.Buffered())) // cannot fail for buffered text
+	for i, c := range run {
+		if special[c] {
+			run = run[:i]
+			break
+		}
+	}
+	_, _ = v.text.Discard(len(run))
+	return run
 }
 
 // array splits a JSON array into cells.
-func array(text string) (cells []string, problem string) {
+func array(text []byte) (cells []string, problem string) {
 	// Without strings or nesting, every comma separates two cells, so the decoder is not needed.
-	if inner := text[1 : len(text)-1]; !strings.ContainsAny(inner, `"[{`) {
-		return strings.Split(inner, ","), ""
+	if inner := text[1 : len(text)-1]; !bytes.ContainsAny(inner, `"[{`) {
+		return strings.Split(string(inner), ","), ""
 	}
-	var list []json.RawMessage
-	if err := json.Unmarshal([]byte(quoteNonFinite(text)), &list); err != nil {
+	var list []jsontext.Value
+	if err := json.Unmarshal(quoteNonFinite(text), &list); err != nil {
 		return nil, notJSON(err)
 	}
 	return lists.Map(list, scalar), ""
 }
 
+// lenient makes a decoder accept what package json does: the last of two equal keys counts, and text may have any encoding.
+var lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+
 // object converts a JSON object to cells, with each value in the column of its key.
-func (v *values) object(text string) (cells []string, problem string) {
-	d := json.NewDecoder(strings.NewReader(quoteNonFinite(text)))
-	if _, err := d.Token(); err != nil {
-		return nil, notJSON(err)
+func (v *values) object(text []byte) (cells []string, problem string) {
+	text = quoteNonFinite(text)
+	cells, err := v.members(text)
+	if err != nil {
+		// Package json words the error as it does for an array.
+		return nil, notJSON(cmp.Or(json.Unmarshal(text, new(jsontext.Value)), err))
+	}
+	return cells, ""
+}
+
+// members is like object, but returns the decoder's error. It scans each value only once.
+func (v *values) members(text []byte) (cells []string, err error) {
+	d := &v.decoder
+	d.Reset(bytes.NewBuffer(text), lenient...) // the decoder reads this type of reader in place
+	if _, err := d.ReadToken(); err != nil {
+		return nil, err
 	}
 
 	cells = make([]string, len(v.names))
-	for d.More() {
-		key, err := d.Token()
-		var value json.RawMessage
-		if err == nil {
-			err = d.Decode(&value)
-		}
+	for {
+		key, err := d.ReadToken()
 		if err != nil {
-			return nil, notJSON(err)
+			return nil, err
+		}
+		if key.Kind() == '}' {
+			return cells, nil
+		}
+		name := key.String() // the next read invalidates key
+		value, err := d.ReadValue()
+		if err != nil {
+			return nil, err
 		}
 
-		name, _ := key.(string)
 		i, known := v.column[name]
 		switch {
 		case known:
@@ -204,7 +248,6 @@ func (v *values) object(text string) (cells []string, problem string) {
 			cells = append(cells, scalar(value))
 		}
 	}
-	return cells, ""
 }
 
 // nonFinite lists the words that Python writes for the numbers that JSON lacks.
@@ -212,12 +255,12 @@ var nonFinite = []string{"NaN", "Infinity", "-Infinity"}
 
 // quoteNonFinite turns the nonFinite words outside strings into strings. The decoder accepts those, and they become the
 // same cells as in a table.
-func quoteNonFinite(text string) string {
-	if !strings.Contains(text, "NaN") && !strings.Contains(text, "Infinity") {
+func quoteNonFinite(text []byte) []byte {
+	if !bytes.Contains(text, []byte("NaN")) && !bytes.Contains(text, []byte("Infinity")) {
 		return text
 	}
 
-	var valid strings.Builder
+	var valid []byte
 	copied := 0
 	inString := false
 	for i := 0; i < len(text); i++ {
@@ -227,27 +270,29 @@ func quoteNonFinite(text string) string {
 		case inString && c == '\\':
 			i++ // the escaped character may be a quote
 		case !inString:
-			found := slices.IndexFunc(nonFinite, func(word string) bool { return strings.HasPrefix(text[i:], word) })
+			found := slices.IndexFunc(nonFinite, func(word string) bool { return bytes.HasPrefix(text[i:], []byte(word)) })
 			if found >= 0 {
-				valid.WriteString(text[copied:i])
-				valid.WriteString(strconv.Quote(nonFinite[found]))
+				valid = append(valid, text[copied:i]...)
+				valid = strconv.AppendQuote(valid, nonFinite[found])
 				copied = i + len(nonFinite[found])
 				i = copied - 1
 			}
 		}
 	}
-	valid.WriteString(text[copied:])
-	return valid.String()
+	return append(valid, text[copied:]...)
 }
 
 func notJSON(err error) string { return "invalid JSON: " + err.Error() }
 
 // scalar converts a JSON value to a cell. A string loses its quotes, and null becomes "".
-func scalar(value json.RawMessage) string {
-	if value[0] != '"' && string(value) != "null" {
-		return string(value)
+func scalar(value jsontext.Value) string {
+	switch value.Kind() {
+	case 'n':
+		return ""
+	case '"':
+		var short [64]byte                                  // spares most strings a second allocation
+		text, _ := jsontext.AppendUnquote(short[:0], value) // it replaces invalid UTF-8, and the rest is validated
+		return string(text)
 	}
-	var text string
-	_ = json.Unmarshal(value, &text) // already validated; null leaves the text empty
-	return text
+	return string(value)
 }

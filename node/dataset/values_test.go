@@ -1,9 +1,15 @@
 package dataset
 
 import (
+	"bufio"
+	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 // Python writes NaN and Infinity without quotes. In each form of record, they have the same effect as in a table.
@@ -44,4 +50,78 @@ func TestNaNForOtherMissingValues(t *testing.T) {
 			t.Errorf("%.80q: got %v, %v; want the sample [0.5 1]", text, r.Faults, err)
 		}
 	}
+}
+
+// objectSeeds are valid objects with each kind of value and escape.
+var objectSeeds = []string{
+	`{}`,
+	`{"id": "doc-1", "v": [0.5, -1e-3, 2], "n": null, "ok": true}`,
+	`{"a\"]}": "\\", "\u00e9\ud83d\ude00": "\ud800\n", "a": 1, "a": "2"}`,
+	"{ \"p\" :\t{\"v\": [[1], {\"w\": \"[\"}]},\n\"caf\xe9\": \"\xff\",\n\"\": \"\"}",
+}
+
+// checkObject compares the record that text begins with to what package json makes of it: the same cells, or the same error.
+func checkObject(t *testing.T, text string) {
+	t.Helper()
+	if !strings.HasPrefix(text, "{") || strings.Contains(text, "NaN") || strings.Contains(text, "Infinity") {
+		return
+	}
+
+	var members map[string]json.RawMessage
+	reference := json.NewDecoder(strings.NewReader(text))
+	invalid := reference.Decode(&members)
+	want := map[string]string{}
+	for name, value := range members {
+		var cell string
+		if json.Unmarshal(value, &cell) != nil { // neither a string nor null
+			cell = string(value)
+		}
+		want[name] = cell
+	}
+
+	// The end of the buffered text may fall anywhere in a record.
+	for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
+		v := &values{text: bufio.NewReader(in), column: map[string]int{}}
+		r, err := v.next()
+		if err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		if invalid != nil {
+			cause, _, _ := strings.Cut(notJSON(invalid), "`") // an escape sequence may be quoted beyond the record's end
+			if !strings.HasPrefix(r.problem, cause) && !strings.HasPrefix(r.problem, "unterminated") {
+				t.Fatalf("%q: got the problem %q, want %q", text, r.problem, notJSON(invalid))
+			}
+			continue
+		}
+
+		got := map[string]string{}
+		for i, cell := range r.cells {
+			got[v.names[i]] = cell
+		}
+		lines := strings.Count(text[:reference.InputOffset()], "\n")
+		if r.problem != "" || !maps.Equal(got, want) || v.line != lines {
+			t.Fatalf("%q: got %q, problem %q and %d line breaks; want %q and %d", text, got, r.problem, v.line, want, lines)
+		}
+	}
+}
+
+func TestObjectsMatchPackageJSON(t *testing.T) {
+	const alphabet = "{}[]\"\\,: \n0-.enu\xff"
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 3000 {
+		text := objectSeeds[random.IntN(len(objectSeeds))]
+		for range random.IntN(3) { // insert or replace a character
+			at := random.IntN(len(text))
+			text = text[:at] + string([]byte{alphabet[random.IntN(len(alphabet))]}) + text[at+random.IntN(2):]
+		}
+		checkObject(t, text)
+	}
+}
+
+func FuzzObject(f *testing.F) {
+	for _, text := range objectSeeds {
+		f.Add(text)
+	}
+	f.Add(`{"a": 1]`)
+	f.Fuzz(checkObject)
 }
