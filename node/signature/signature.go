@@ -108,7 +108,10 @@ func checkHistogram(bins []float32) error {
 	return nil
 }
 
-func finite(x float32) bool { return !math.IsNaN(float64(x)) && !math.IsInf(float64(x), 0) }
+func finite(x float32) bool {
+	const exponent = 0xff << 23 // all of these bits are set in NaN and the infinities
+	return math.Float32bits(x)&exponent != exponent
+}
 
 // Equal reports whether two signatures have the same content and form.
 func (s Signature) Equal(other Signature) bool {

@@ -14,21 +14,26 @@ const Bins = 64
 
 // bin returns the index of the bin for x. Zero counts as positive. The boundaries between the bins
 // of one sign are 2^-8, 2^-7.5, and so on up to 2^7, and k counts those that x has reached.
+//
+// It has no branch on the sign or the fraction, which the processor would mispredict for half of all values.
 func bin(x float32) int {
 	const sqrt2Fraction = 0x3504f3 // of the largest float32 below the square root of 2
 	bits := math.Float32bits(x)
 	exponent := int(bits>>23&0xff) - 127 // IEEE 754: 8 bits with a bias of 127
 	fraction := bits & (1<<23 - 1)
 	// Each octave from 2^-8 on has two boundaries: its start, and the square root of 2 times that.
-	k := 2*(exponent+8) + 1
-	if fraction > sqrt2Fraction {
-		k++
-	}
+	k := 2*(exponent+8) + 1 + oneIf(fraction > sqrt2Fraction)
 	k = min(max(k, 0), Bins/2-1)
-	if x < 0 {
-		return Bins/2 - 1 - k
+	// A negative value has the mirror image of that bin, which is Bins/2 - 1 - k.
+	return Bins/2 + k - oneIf(x < 0)*(2*k+1)
+}
+
+// oneIf compiles to an instruction that does not branch.
+func oneIf(condition bool) int {
+	if condition {
+		return 1
 	}
-	return Bins/2 + k
+	return 0
 }
 
 // A Sum accumulates samples and other sums, in any order, to produce a signature. The zero value is
@@ -53,8 +58,10 @@ func CheckSample(sample []float32, dimension int) error {
 	case dimension != 0 && n != dimension:
 		return fmt.Errorf("sample has dimension %d, but the other samples have dimension %d", n, dimension)
 	}
-	if i := slices.IndexFunc(sample, func(x float32) bool { return !finite(x) }); i >= 0 {
-		return fmt.Errorf("value %d is %v: it must be finite", i+1, sample[i])
+	for i, x := range sample {
+		if !finite(x) {
+			return fmt.Errorf("value %d is %v: it must be finite", i+1, x)
+		}
 	}
 	return nil
 }
