@@ -2,6 +2,7 @@ package data
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,7 +110,8 @@ func appendValues(text []byte, sample []float32) []byte {
 		}
 		start := len(text)
 		text = strconv.AppendFloat(text, float64(x), 'g', -1, 32)
-		if !bytes.ContainsAny(text[start:], ".e") {
+		// Only a whole number can lack both characters, and that is much quicker to test.
+		if isWhole := float64(x) == math.Trunc(float64(x)); isWhole && !bytes.ContainsAny(text[start:], ".e") {
 			text = append(text, ".0"...)
 		}
 	}
