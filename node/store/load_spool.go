@@ -11,6 +11,9 @@ const spoolFile = "load"
 // spoolParts is the number of files of a spool.
 const spoolParts = 16
 
+// smallSample is the size in bytes up to which a system call costs much more than copying a sample.
+const smallSample = 512
+
 // A spool holds the encoded values of a load's samples until the load inserts them in key order. The latest batch stays
 // in memory, and earlier ones go to temporary files. All samples have the same size.
 //
@@ -27,8 +30,8 @@ type spoolPart struct {
 	dir     *Dir
 	file    *os.File // nil while all samples fit in one batch
 	name    string   // of the file, for as long as it is in the directory
-	written int64    // bytes in the file
-	tail    []byte   // the values that follow those in the file
+	written int64    // bytes that are only in the file
+	tail    []byte   // the values that follow those
 	count   uint32
 }
 
@@ -133,13 +136,28 @@ func (s *spoolPart) unlink() {
 	}
 }
 
-// read fills values with those of the sample at an index.
+// read fills values with those of the sample at an index. If the samples are small, the first call moves the whole part to
+// memory, provided that it is no larger than a batch.
 func (s *spoolPart) read(index uint32, values []byte) error {
+	readsWhole := len(values) <= smallSample && s.written+int64(len(s.tail)) <= batchBytes
+	if readsWhole && s.written > 0 {
+		all := make([]byte, s.written, s.written+int64(len(s.tail)))
+		if err := s.readFile(all, 0); err != nil {
+			return err
+		}
+		s.tail = append(all, s.tail...)
+		s.written = 0
+	}
+
 	offset := int64(index) * int64(len(values))
 	if offset >= s.written {
 		copy(values, s.tail[offset-s.written:])
 		return nil
 	}
+	return s.readFile(values, offset)
+}
+
+func (s *spoolPart) readFile(values []byte, offset int64) error {
 	if _, err := s.file.ReadAt(values, offset); err != nil {
 		return fmt.Errorf("read samples from a temporary file: %w", wrapDiskError(err))
 	}

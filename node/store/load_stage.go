@@ -150,8 +150,10 @@ func (l *Load) insertBatch(batch []keyRef, records [][]byte) error {
 			t.bucket(bucketSamples).FillPercent = bulkFill
 			t.bucket(bucketLabels).FillPercent = bulkFill
 		}
+		sample := make([]float32, l.dimension)
 		for i, ref := range batch {
-			if err := l.insertSample(t, ref, records[i]); err != nil {
+			decodeInto(sample, records[i][8:])
+			if err := l.insertSample(t, ref, records[i], sample); err != nil {
 				return err
 			}
 		}
@@ -160,10 +162,9 @@ func (l *Load) insertBatch(batch []keyRef, records [][]byte) error {
 }
 
 // insertSample labels and stores a new sample, and adds it to the totals that count once the load is committed.
-func (l *Load) insertSample(t *sampleTx, ref keyRef, record []byte) error {
+func (l *Load) insertSample(t *sampleTx, ref keyRef, record []byte, sample []float32) error {
 	l.s.steps.Add(1)
 	key := l.keys.at(ref.position)[:]
-	sample := decodeValues(record[8:])
 	if err := l.staged.Add(sample); err != nil {
 		return err
 	}

@@ -416,13 +416,21 @@ func committed(v []byte, lastLoad uint64) bool {
 
 // sampleOf decodes a stored sample and verifies its hash.
 func sampleOf(k, v []byte) ([]float32, error) {
-	if len(v) < 8 || (len(v)-8)%valueSize != 0 {
-		return nil, damaged(bucketSamples, string(k), "invalid sample length (%d bytes)", len(v))
-	}
-	if hash := sha256.Sum256(v[8:]); !bytes.Equal(hash[:], k) {
-		return nil, damaged(bucketSamples, string(k), "sample does not match its hash")
+	if err := verifySample(k, v); err != nil {
+		return nil, err
 	}
 	return decodeValues(v[8:]), nil
+}
+
+// verifySample returns ErrDamaged unless a stored sample matches its hash.
+func verifySample(k, v []byte) error {
+	if len(v) < 8 || (len(v)-8)%valueSize != 0 {
+		return damaged(bucketSamples, string(k), "invalid sample length (%d bytes)", len(v))
+	}
+	if hash := sha256.Sum256(v[8:]); !bytes.Equal(hash[:], k) {
+		return damaged(bucketSamples, string(k), "sample does not match its hash")
+	}
+	return nil
 }
 
 // appendValues appends the encoded values of a sample, whose hash is its key.
@@ -437,9 +445,14 @@ func appendValues(b []byte, sample []float32) []byte {
 }
 
 func decodeValues(b []byte) []float32 {
-	sample := make([]float32, 0, len(b)/valueSize)
-	for ; len(b) > 0; b = b[valueSize:] {
-		sample = append(sample, math.Float32frombits(binary.BigEndian.Uint32(b)))
-	}
+	sample := make([]float32, len(b)/valueSize)
+	decodeInto(sample, b)
 	return sample
+}
+
+// decodeInto fills a sample with its encoded values.
+func decodeInto(sample []float32, b []byte) {
+	for i := range sample {
+		sample[i] = math.Float32frombits(binary.BigEndian.Uint32(b[i*valueSize:][:valueSize]))
+	}
 }
