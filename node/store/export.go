@@ -142,6 +142,7 @@ func (c *exportCursor) Read(p []byte) (int, error) {
 
 // fill buffers the next records. It adds none if it finds only the samples of a load in progress.
 func (c *exportCursor) fill(tx *bbolt.Tx) error {
+	defer readAhead(tx)()
 	cursor := tx.Bucket([]byte(bucketSamples)).Cursor()
 	k, v := cursor.Seek(c.next)
 	for size := 0; k != nil && size < exportBytes; k, v = cursor.Next() {

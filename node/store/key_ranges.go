@@ -64,6 +64,8 @@ func (t *sampleTx) rangeHashes() *rangeHashes {
 	if h := t.s.ranges; h != nil && h.total == t.index.SampleHash {
 		return h
 	}
+
+	defer readAhead(t.Tx)()
 	h := &rangeHashes{}
 	c := t.bucket(bucketSamples).Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {

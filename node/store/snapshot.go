@@ -151,10 +151,11 @@ func (s *Samples) Verify(ctx context.Context) error {
 		err := s.use("verify samples", func(*Dir) error {
 			return s.read(func(t *sampleTx) error {
 				s.steps.Add(1)
+				defer readAhead(t.Tx)()
 				c := t.bucket(bucketSamples).Cursor()
 				k, v := c.Seek(from)
 				for size := 0; k != nil && size < passBytes; k, v = c.Next() {
-					if _, err := sampleOf(k, v); err != nil {
+					if err := verifySample(k, v); err != nil {
 						return err
 					}
 					size += len(v)

@@ -78,6 +78,7 @@ func (s *Samples) inBatches(
 ) error {
 	for from := []byte{}; from != nil; {
 		err := s.write(what, now, func(t *sampleTx) error {
+			defer readAhead(t.Tx)()
 			var keys [][]byte
 			c, size := t.bucket(bucket).Cursor(), 0
 			k, v := c.Seek(from)
