@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/serve"
 )
 
 // walkTree visits c and all of its subcommands, recursively.
@@ -157,19 +156,31 @@ func TestCompletionScripts(t *testing.T) {
 	}
 }
 
-// The reduced command tree that g2g serve builds has the same serve command as the full tree.
-func TestServeCommandIsTheSameInTheReducedTree(t *testing.T) {
-	a := newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil)
-	inReduced, _, err := a.TreeFor([]string{serve.Name}).Find([]string{serve.Name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	inFull, _, err := testRoot().Find([]string{serve.Name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if inReduced.Name() != serve.Name || inReduced.UsageString() != inFull.UsageString() || inReduced.CommandPath() != inFull.CommandPath() {
-		t.Errorf("%s:\n%s\nin the whole tree:\n%s", inReduced.CommandPath(), inReduced.UsageString(), inFull.UsageString())
+// A command line that names a command builds only that one, which behaves as it does in the whole tree.
+func TestCommandIsTheSameInTheReducedTree(t *testing.T) {
+	needWholeTree := []string{"completion", "help"}
+	for _, c := range testRoot().Commands() {
+		name := c.Name()
+		if c.IsAdditionalHelpTopicCommand() || slices.Contains(needWholeTree, name) {
+			continue
+		}
+
+		reduced := newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil).TreeFor([]string{name})
+		if built := cli.Map(reduced.Commands(), (*cobra.Command).Name); !slices.Equal(built, []string{name}) {
+			t.Errorf("g2g %s builds %q, want only itself", name, built)
+		}
+
+		lines := [][]string{{name, "--help"}, {name, "--dri"}}
+		if c.HasSubCommands() {
+			lines = append(lines, []string{name, c.Commands()[0].Name() + "x"})
+		}
+		for _, args := range lines {
+			// A line that starts with a flag gets the whole tree.
+			want := run(t, "", nil, append([]string{"--quiet=false"}, args...)...)
+			if got := run(t, "", nil, args...); got != want {
+				t.Errorf("g2g %s: got %+v, want %+v", strings.Join(args, " "), got, want)
+			}
+		}
 	}
 }
 

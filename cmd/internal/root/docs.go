@@ -95,7 +95,7 @@ func writePages(c *cobra.Command, dir string) (pages int, err error) {
 		}
 	}
 	section := commandPages
-	if c.IsAdditionalHelpTopicCommand() && c.Name() != "help" {
+	if c.IsAdditionalHelpTopicCommand() && c.Name() != helpName {
 		section = topicPages
 	}
 	asMarkdown(c)

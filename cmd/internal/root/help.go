@@ -123,10 +123,12 @@ On a terminal, progress updates in place on a single line. Otherwise, each step 
 own line. Use -q to suppress progress and success messages. Color is used only on a terminal, and
 is disabled by NO_COLOR or TERM=dumb.`
 
+const helpName = "help"
+
 // helpCommand returns the help command. Unlike cobra's, it fails for an unknown topic.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "help [COMMAND|TOPIC]",
+		Use:     helpName + " [COMMAND|TOPIC]",
 		Short:   "Show help for a command or topic",
 		Long:    "Shows help for a command or for one of these topics: exit-codes, environment, config and formatting.",
 		Example: "  g2g help peers\n  g2g help exit-codes",

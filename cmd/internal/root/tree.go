@@ -35,15 +35,20 @@ func (a *App) Tree() *cobra.Command {
 	return root
 }
 
-// TreeFor returns the tree that a command line needs. For serve it builds only that command, which
-// saves time when many nodes start at once.
+// TreeFor returns the tree that a command line needs. If the line starts with the name of a command, the tree has only
+// that command, because building all of them would add a third to the time of a short one.
 func (a *App) TreeFor(args []string) *cobra.Command {
-	if len(args) == 0 || args[0] != serve.Name {
-		return a.Tree()
+	for _, s := range a.sections() {
+		for _, c := range s.commands {
+			isNamed := len(args) > 0 && args[0] == c.name
+			if isNamed && !c.readsTree {
+				root := a.bareRoot()
+				root.AddCommand(c.build(a.App))
+				return root
+			}
+		}
 	}
-	root := a.bareRoot()
-	root.AddCommand(serve.NewCommand(a.App))
-	return root
+	return a.Tree()
 }
 
 // bareRoot returns the root command without subcommands.
@@ -106,38 +111,101 @@ var otherNames = map[string][]string{
 	"status":    {"info"},
 }
 
+// A section is a titled part of the list of commands in the root's help.
+type section struct {
+	title    string
+	commands []command
+}
+
+// A command is a subcommand of the root that has not been built yet.
+type command struct {
+	name      string
+	build     func(*cli.App) *cobra.Command
+	readsTree bool // it needs the other commands when it runs
+}
+
+// sections returns all commands, in the order of the root's help.
+func (a *App) sections() []section {
+	return []section{
+		{"Most used commands", []command{
+			{name: "init", build: setup.NewInitCommand},
+			{name: serve.Name, build: serve.NewCommand},
+			{name: "nominate", build: members.NewNominateCommand},
+			{name: "join", build: setup.NewJoinCommand},
+			{name: "peers", build: inspect.NewPeersCommand},
+			{name: "status", build: inspect.NewStatusCommand},
+			{name: "top", build: func(app *cli.App) *cobra.Command { return top.NewCommand(app, connectDashboard) }},
+			{name: "route", build: routes.NewRouteCommand},
+			{name: "forward", build: routes.NewForwardCommand},
+			{name: "doctor", build: doctor.NewCommand},
+		}},
+		{"Membership", []command{
+			{name: "token", build: members.NewTokenCommand},
+			{name: "roles", build: members.NewRolesCommand},
+			{name: "evict", build: members.NewEvictCommand},
+			{name: "vouch", build: members.NewVouchCommand},
+			{name: "forget", build: members.NewForgetCommand},
+			{name: "founder-key", build: members.NewFounderKeyCommand},
+			{name: "certs", build: certs.NewCommand},
+		}},
+		{"This node", []command{
+			{name: "config", build: settings.NewConfigCommand},
+			{name: "reload", build: settings.NewReloadCommand},
+			{name: "restart", build: setup.NewRestartCommand},
+			{name: "tags", build: settings.NewTagsCommand},
+			{name: "seeds", build: settings.NewSeedsCommand},
+			{name: "leave", build: setup.NewLeaveCommand},
+			{name: "backup", build: backup.NewBackupCommand},
+			{name: "restore", build: backup.NewRestoreCommand},
+			{name: "generate", build: func(app *cli.App) *cobra.Command { return generate.NewCommand(app, a.templates) }},
+		}},
+		{"Services, messages and data", []command{
+			{name: "catalog", build: routes.NewCatalogCommand},
+			{name: "connect", build: routes.NewConnectCommand},
+			{name: "query", build: query.NewQueryCommand},
+			{name: "broadcast", build: query.NewBroadcastCommand},
+			{name: "handler", build: routes.NewHandlerCommand},
+			{name: "data", build: data.NewDataCommand},
+			{name: "signature", build: data.NewSignatureCommand},
+		}},
+		{"Monitoring", []command{
+			{name: "events", build: inspect.NewEventsCommand},
+			{name: "wait", build: inspect.NewWaitCommand},
+			{name: "ping", build: inspect.NewPingCommand},
+			{name: "why", build: inspect.NewWhyCommand},
+			{name: "groups", build: inspect.NewGroupsCommand},
+			{name: "order", build: inspect.NewOrderCommand},
+			{name: "staleness", build: inspect.NewStalenessCommand},
+		}},
+		{"Other commands", []command{
+			{name: "demo", build: func(app *cli.App) *cobra.Command { return demo.NewCommand(app, connectDashboard) }},
+			{name: "sim", build: sim.NewCommand},
+			{name: "bench", build: bench.NewCommand},
+			{name: "completion", build: func(*cli.App) *cobra.Command { return a.completionCommand() }, readsTree: true},
+			{name: "docs", build: func(*cli.App) *cobra.Command { return a.docsCommand() }},
+			{name: "version", build: func(*cli.App) *cobra.Command { return a.versionCommand() }},
+			{name: helpName, build: func(*cli.App) *cobra.Command { return helpCommand() }, readsTree: true},
+		}},
+	}
+}
+
 // addCommands adds all commands and help topics to root, and builds the index that its help shows.
 func (a *App) addCommands(root *cobra.Command) {
 	var index strings.Builder
-	add := func(title string, commands ...*cobra.Command) {
+	for _, s := range a.sections() {
+		commands := cli.Map(s.commands, func(c command) *cobra.Command { return c.build(a.App) })
 		root.AddCommand(commands...)
-		index.WriteString(commandSection(title, commands))
+		index.WriteString(commandSection(s.title, commands))
 	}
-
-	help := helpCommand()
-	add("Most used commands", setup.NewInitCommand(a.App), serve.NewCommand(a.App),
-		members.NewNominateCommand(a.App), setup.NewJoinCommand(a.App),
-		inspect.NewPeersCommand(a.App), inspect.NewStatusCommand(a.App), top.NewCommand(a.App, connectDashboard),
-		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App), doctor.NewCommand(a.App))
-	add("Membership", members.NewTokenCommand(a.App), members.NewRolesCommand(a.App), members.NewEvictCommand(a.App),
-		members.NewVouchCommand(a.App), members.NewForgetCommand(a.App), members.NewFounderKeyCommand(a.App), certs.NewCommand(a.App))
-	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App), setup.NewRestartCommand(a.App),
-		settings.NewTagsCommand(a.App), settings.NewSeedsCommand(a.App), setup.NewLeaveCommand(a.App),
-		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App), generate.NewCommand(a.App, a.templates))
-	add("Services, messages and data", routes.NewCatalogCommand(a.App), routes.NewConnectCommand(a.App), query.NewQueryCommand(a.App),
-		query.NewBroadcastCommand(a.App), routes.NewHandlerCommand(a.App), data.NewDataCommand(a.App), data.NewSignatureCommand(a.App))
-	add("Monitoring", inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),
-		inspect.NewWhyCommand(a.App), inspect.NewGroupsCommand(a.App), inspect.NewOrderCommand(a.App),
-		inspect.NewStalenessCommand(a.App))
-	add("Other commands", demo.NewCommand(a.App, connectDashboard), sim.NewCommand(a.App), bench.NewCommand(a.App),
-		a.completionCommand(), a.docsCommand(), a.versionCommand(), help)
 	root.Annotations = map[string]string{commandIndex: index.String()}
 
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]
+		if c.Name() == helpName {
+			root.SetHelpCommand(c)
+		}
 	}
 	root.AddCommand(helpTopics()...)
-	root.SetHelpCommand(help)
 
 	// cobra's own version flag would need a template for this output; see writeUsage.
 	showVersion := root.Flags().BoolP("version", "v", false, "version for g2g")
