@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash/crc32"
+	"sync"
 	"unicode"
 
 	"go.etcd.io/bbolt"
@@ -18,12 +19,13 @@ const (
 	recordExtra   = 1 + 4
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// castagnoli builds its table on the first call, so that commands do not pay for it at their start.
+var castagnoli = sync.OnceValue(func() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) })
 
 // recordSum returns the checksum of a value, which also covers the bucket and key that it is stored under.
 func recordSum(bucket, key string, b []byte) uint32 {
-	sum := crc32.Update(0, castagnoli, []byte(bucket+"/"+key))
-	return crc32.Update(sum, castagnoli, b)
+	sum := crc32.Update(0, castagnoli(), []byte(bucket+"/"+key))
+	return crc32.Update(sum, castagnoli(), b)
 }
 
 // put writes one value.

@@ -121,17 +121,22 @@ func only(valid func(string) bool) stringRule {
 	}
 }
 
-var wordPattern = regexp.MustCompile(`^(\*|[\w.-][\w.:@+-]{0,255})$`)
+var wordPattern = regexp.MustCompile(`^(\*|[\w.-][\w.:@+-]*)$`)
+
+const maxWordLength = 256
+
+// isWord checks the length apart from the pattern, because a counted repetition takes long to compile.
+func isWord(s string) bool { return len(s) <= maxWordLength && wordPattern.MatchString(s) }
 
 var (
 	// Suggested commands contain IDs, words and services, so none of them may have a meaning to a shell. A word is a name, a
 	// role, an entry of an allow list or one of a fixed set of values.
 	asID      = only(func(id string) bool { return cli.CheckID(id) == nil })
-	asWord    = only(wordPattern.MatchString)
+	asWord    = only(isWord)
 	asService = only(func(selector string) bool { // commands quote its tags
 		service, tags, _ := strings.Cut(selector, "?")
 		_, err := pki.ParseTags(tags)
-		return wordPattern.MatchString(service) && err == nil && cli.Printable(tags) == tags
+		return isWord(service) && err == nil && cli.Printable(tags) == tags
 	})
 
 	asText  stringRule = func(text string) string { return cli.Printable(text[:min(len(text), maxTextLength)]) }
