@@ -13,10 +13,10 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/transport"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -98,27 +98,26 @@ type Peer struct {
 // listed only by the nodes that it is connected to. To list a whole network that is larger than the
 // view, use [Node.AllPeers].
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
-	s, _, err := n.snapshot(ctx)
+	known, err := n.list(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
 	}
-	return lists.Map(s.Peers, peerOf), nil
+	return lists.Map(known.Peers, peerOf), nil
 }
 
-// snapshot returns the gossip state, and whether it holds every running server. It fails if the node has not joined a network
-// or has stopped.
-func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, complete bool, err error) {
+// list returns the members that the node knows. It fails if the node has not joined a network or has stopped.
+func (n *Node) list(ctx context.Context) (membership.Listing, error) {
 	self := n.instance().Self
 	if _, err := self.Require(); err != nil {
-		return gossip.Snapshot{}, false, err
+		return membership.Listing{}, err
 	}
-	return self.CompleteSnapshot(ctx)
+	return self.List(ctx)
 }
 
-func peerOf(p gossip.Peer) Peer {
+func peerOf(p gossip.Overview) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
-		Run: p.Run(), Group: p.Path.Group, Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
+		Run: p.Run(), Group: p.Group, Age: p.Age, Latency: p.Latency, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
 		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)), Release: p.Release,
 	}
 }
@@ -132,22 +131,23 @@ func peerOf(p gossip.Peer) Peer {
 // [Node.AllPeers]), the node has just started and has not yet compared its list with those of its peers, or it is
 // stopping. It is also false while the node has known peers but reaches none, even if they have stopped.
 func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err error) {
-	s, complete, err := n.snapshot(ctx)
-	if err == nil && s.Evicted != "" {
-		err = nodeerr.NotMember(s.Evicted)
+	known, err := n.list(ctx)
+	if err == nil && known.Evicted != "" {
+		err = nodeerr.NotMember(known.Evicted)
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("members: %w", err)
 	}
-	self := gossip.Peer{Entry: view.Entry{Contact: s.Contact, State: view.Alive}, Age: s.Age, Roles: s.Roles}
-	for _, p := range s.Peers {
+
+	members = make([]Peer, 0, len(known.Peers)+1)
+	for _, p := range known.Peers {
 		if p.Mode == pki.Server && !p.State.Fallen() {
 			members = append(members, peerOf(p))
 		}
 	}
-	members = append(members, peerOf(self))
+	members = append(members, peerOf(known.Own))
 	slices.SortFunc(members, func(a, b Peer) int { return a.ID.Compare(b.ID) })
-	return members, complete, nil
+	return members, known.Complete, nil
 }
 
 // A PeerList is the result of [Node.AllPeers].

@@ -158,14 +158,20 @@ func (t *Tracker) Groups() (out []Group) {
 // Floor returns the minimum standard deviation of log latency that the last round assumed.
 func (t *Tracker) Floor() float64 { return t.grouping.Floor() }
 
-// Paths returns the estimates for the measured peers in the view.
-func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
-	letters := map[pki.ID]string{}
+// Letters returns the letter of each peer's group, as of the last round.
+func (t *Tracker) Letters() map[pki.ID]string {
+	letters := make(map[pki.ID]string, len(t.paths))
 	for i, g := range t.groups {
 		for _, p := range g.Members {
 			letters[p.ID] = t.letter(i)
 		}
 	}
+	return letters
+}
+
+// Paths returns the estimates for the measured peers in the view.
+func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
+	letters := t.Letters()
 	out := map[pki.ID]Path{}
 	for _, e := range t.cfg.View.Entries() {
 		if estimate := t.Estimate(now, e); estimate.N > 0 {

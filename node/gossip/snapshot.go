@@ -137,6 +137,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		positions[p.ID] = i + 1
 	}
 
+	s.Peers = slices.Grow(s.Peers, len(m.view.Entries()))
 	for _, e := range m.view.Entries() {
 		if !e.Listed() {
 			continue
@@ -151,9 +152,12 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.Disagree = m.Disagreeing()
 	s.Isolated = m.Isolated()
 	s.PartialView = !m.Whole(now)
-	s.Converged = len(s.Disagree) == 0 && !s.Isolated
+	s.Converged = m.Converged()
 	return s
 }
+
+// Converged reports whether the node is not isolated, and no linked peer disagrees on the set of live members.
+func (m *Machine) Converged() bool { return len(m.Disagreeing()) == 0 && !m.Isolated() }
 
 // Disagreeing returns the linked peers that have not confirmed this node's set of live members.
 func (m *Machine) Disagreeing() []pki.ID {
@@ -191,9 +195,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
 	}
 	p.Distance, p.Comparable = m.divergence(e)
 	p.DataSync = m.dataSync(e)
-	if e.State != view.Evicted {
-		p.Roles = m.records.rolesOf(e.Chain).Roles
-	}
+	p.Roles = m.heldRoles(e)
 	if e.State == view.Dead || e.Unreachable {
 		p.Delay = m.detector.SilentSince(e).Sub(e.Born())
 	}

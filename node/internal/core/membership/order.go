@@ -199,20 +199,34 @@ func absentServers(machine *gossip.Machine) (records []*view.Contact) {
 
 // Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the
 // snapshot is in the order too, and gives the removals in it a moment to reach the disk.
-func (s *Self) Snapshot(ctx context.Context) (gossip.Snapshot, error) {
-	snapshot, _, err := s.CompleteSnapshot(ctx)
+func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
+	err = s.read(ctx, func(now time.Time, m *gossip.Machine) { snapshot = m.Snapshot(now) })
 	return snapshot, err
 }
 
-// CompleteSnapshot is like Snapshot, and also reports whether the snapshot holds every running server.
-func (s *Self) CompleteSnapshot(ctx context.Context) (snapshot gossip.Snapshot, complete bool, err error) {
+// A Listing holds the members that a node knows.
+type Listing struct {
+	Own      gossip.Overview
+	Peers    []gossip.Overview // sorted by ID
+	Complete bool              // whether Peers holds every running server
+	Evicted  string            // why this node lost its membership; empty if it has not
+}
+
+// List is like Snapshot, but returns only the members, which is much cheaper.
+func (s *Self) List(ctx context.Context) (l Listing, err error) {
+	err = s.read(ctx, func(now time.Time, m *gossip.Machine) {
+		l = Listing{Own: m.OwnOverview(now), Peers: m.Overviews(now), Complete: s.isComplete(now, m), Evicted: m.Evicted(now)}
+	})
+	return l, err
+}
+
+// read runs f in the event loop, with the guarantees of Snapshot.
+func (s *Self) read(ctx context.Context, f driver.Func) error {
 	do := s.Loop.Saved(s.Loop.Do, snapshotPatience, new(error)) // the status has its own findings for a slow or full disk
-	err = do(ctx, func(now time.Time, m *gossip.Machine) {
-		snapshot = m.Snapshot(now)
-		complete = s.isComplete(now, m)
+	return do(ctx, func(now time.Time, m *gossip.Machine) {
+		f(now, m)
 		s.order.at = time.Time{} // lifts OrderSpacing, so that this turn publishes a pending order
 	})
-	return snapshot, complete, err
 }
 
 // Current returns the order after it has published a pending one, so that the order is at least as new as every event

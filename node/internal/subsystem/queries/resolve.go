@@ -48,7 +48,7 @@ func (q *Queries) awaitNamesakes(ctx context.Context, name string) {
 
 	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
 	defer cancel()
-	_ = q.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { return m.Snapshot(now).Converged })
+	_ = q.Self.Await(ctx, membership.PeerPoll, func(_ time.Time, m *gossip.Machine) bool { return m.Converged() })
 }
 
 // resolve is like ResolveServer, for a member in any mode. The text must have passed [spelling.FoldName].
