@@ -8,6 +8,7 @@ import (
 	"context"
 	"io/fs"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -31,6 +32,7 @@ func New(a *cli.App, templates fs.FS) *App { return &App{App: a, templates: temp
 func (a *App) Run(ctx context.Context, args []string) int {
 	defer func() { a.Async.Flush() }()
 
+	a.postponeGC(args)
 	root := a.TreeFor(args)
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
@@ -59,6 +61,16 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		a.Failed(failure, c.UseLine(), wantsJSON(c, args))
 	}
 	return failure.Code
+}
+
+// postponeGC lets a command with a small heap end before its first garbage collection, unless the environment sets GOGC.
+// With Go's default, that collection comes at a few dozen peers, and adds a third to the command's CPU time.
+func (a *App) postponeGC(args []string) {
+	const gcPercent = 200 // it also doubles the heap at which Go first collects
+	c, _ := a.commandNamedBy(args)
+	if c.smallHeap && a.OwnsProcess && a.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
 }
 
 // wantsJSON reports whether -o asks for JSON, even if parsing failed before that flag.

@@ -2,6 +2,7 @@ package root
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,17 +39,26 @@ func (a *App) Tree() *cobra.Command {
 // TreeFor returns the tree that a command line needs. If the line starts with the name of a command, the tree has only
 // that command, because building all of them would add a third to the time of a short one.
 func (a *App) TreeFor(args []string) *cobra.Command {
+	c, found := a.commandNamedBy(args)
+	if !found || c.readsTree {
+		return a.Tree()
+	}
+	root := a.bareRoot()
+	root.AddCommand(c.build(a.App))
+	return root
+}
+
+// commandNamedBy returns the command whose name is the first argument, and whether there is one.
+func (a *App) commandNamedBy(args []string) (command, bool) {
+	if len(args) == 0 {
+		return command{}, false
+	}
 	for _, s := range a.sections() {
-		for _, c := range s.commands {
-			isNamed := len(args) > 0 && args[0] == c.name
-			if isNamed && !c.readsTree {
-				root := a.bareRoot()
-				root.AddCommand(c.build(a.App))
-				return root
-			}
+		if i := slices.IndexFunc(s.commands, func(c command) bool { return c.name == args[0] }); i >= 0 {
+			return s.commands[i], true
 		}
 	}
-	return a.Tree()
+	return command{}, false
 }
 
 // bareRoot returns the root command without subcommands.
@@ -122,6 +132,7 @@ type command struct {
 	name      string
 	build     func(*cli.App) *cobra.Command
 	readsTree bool // it needs the other commands when it runs
+	smallHeap bool // it holds little more than a snapshot of the node
 }
 
 // sections returns all commands, in the order of the root's help.
@@ -132,8 +143,8 @@ func (a *App) sections() []section {
 			{name: serve.Name, build: serve.NewCommand},
 			{name: "nominate", build: members.NewNominateCommand},
 			{name: "join", build: setup.NewJoinCommand},
-			{name: "peers", build: inspect.NewPeersCommand},
-			{name: "status", build: inspect.NewStatusCommand},
+			{name: "peers", build: inspect.NewPeersCommand, smallHeap: true},
+			{name: "status", build: inspect.NewStatusCommand, smallHeap: true},
 			{name: "top", build: func(app *cli.App) *cobra.Command { return top.NewCommand(app, connectDashboard) }},
 			{name: "route", build: routes.NewRouteCommand},
 			{name: "forward", build: routes.NewForwardCommand},
@@ -146,7 +157,7 @@ func (a *App) sections() []section {
 			{name: "vouch", build: members.NewVouchCommand},
 			{name: "forget", build: members.NewForgetCommand},
 			{name: "founder-key", build: members.NewFounderKeyCommand},
-			{name: "certs", build: certs.NewCommand},
+			{name: "cert", build: certs.NewCommand},
 		}},
 		{"This node", []command{
 			{name: "config", build: settings.NewConfigCommand},
@@ -160,7 +171,7 @@ func (a *App) sections() []section {
 			{name: "generate", build: func(app *cli.App) *cobra.Command { return generate.NewCommand(app, a.templates) }},
 		}},
 		{"Services, messages and data", []command{
-			{name: "catalog", build: routes.NewCatalogCommand},
+			{name: "catalog", build: routes.NewCatalogCommand, smallHeap: true},
 			{name: "connect", build: routes.NewConnectCommand},
 			{name: "query", build: query.NewQueryCommand},
 			{name: "broadcast", build: query.NewBroadcastCommand},
@@ -170,12 +181,12 @@ func (a *App) sections() []section {
 		}},
 		{"Monitoring", []command{
 			{name: "events", build: inspect.NewEventsCommand},
-			{name: "wait", build: inspect.NewWaitCommand},
-			{name: "ping", build: inspect.NewPingCommand},
-			{name: "why", build: inspect.NewWhyCommand},
-			{name: "groups", build: inspect.NewGroupsCommand},
-			{name: "order", build: inspect.NewOrderCommand},
-			{name: "staleness", build: inspect.NewStalenessCommand},
+			{name: "wait", build: inspect.NewWaitCommand, smallHeap: true},
+			{name: "ping", build: inspect.NewPingCommand, smallHeap: true},
+			{name: "why", build: inspect.NewWhyCommand, smallHeap: true},
+			{name: "groups", build: inspect.NewGroupsCommand, smallHeap: true},
+			{name: "order", build: inspect.NewOrderCommand, smallHeap: true},
+			{name: "staleness", build: inspect.NewStalenessCommand, smallHeap: true},
 		}},
 		{"Other commands", []command{
 			{name: "demo", build: func(app *cli.App) *cobra.Command { return demo.NewCommand(app, connectDashboard) }},
