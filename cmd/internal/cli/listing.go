@@ -110,17 +110,20 @@ func (l Listing[T]) notes(row T, termWidth int) (lines string) {
 // cannot get shorter.
 func fit[T any](all []filled[T], width int) []filled[T] {
 	shown := map[string]bool{}
+	fullWidths := Map(all, func(c filled[T]) int { return slices.Max(Map(c.cells, cellWidth)) })
+
 	// layout returns the shown columns with their lists shortened to listWidth, and the width of the resulting table.
 	layout := func(listWidth int) (chosen []filled[T], total int) {
-		for _, c := range all {
+		for i, c := range all {
 			if c.Spare > 0 && !shown[c.Title] {
 				continue
 			}
 
-			if c.List {
+			columnWidth := fullWidths[i]
+			if c.List && columnWidth > listWidth {
 				c.cells = Map(c.cells, func(list string) string { return shorten(list, listWidth) })
+				columnWidth = slices.Max(Map(c.cells, cellWidth))
 			}
-			columnWidth := slices.Max(Map(c.cells, cellWidth))
 			if c.Text {
 				columnWidth = min(columnWidth, textWidth)
 			}
