@@ -18,13 +18,21 @@ import (
 	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
-// BenchmarkQuery compares complete queries on eight nodes with plain gRPC calls over mTLS to the
-// seven other hosts in parallel. Both echo 100 bytes. The two alternate, so that a busy machine
+// queryBenchSizes are the numbers of nodes among which queries and lists of peers are measured.
+var queryBenchSizes = []int{8, 80}
+
+// BenchmarkQuery compares complete queries with plain gRPC calls over mTLS to all other hosts in
+// parallel. Both echo 100 bytes. The two alternate, so that a busy machine
 // affects them alike. See docs/reference/performance.md for results.
 //
 // The published figures are the medians of three runs.
 func BenchmarkQuery(b *testing.B) {
-	const size = 8
+	for _, size := range queryBenchSizes {
+		b.Run(fmt.Sprint("nodes=", size), func(b *testing.B) { benchmarkQuery(b, size) })
+	}
+}
+
+func benchmarkQuery(b *testing.B, size int) {
 	ctx, payload := context.Background(), make([]byte, 100)
 	asker := queryNodes(b, size)[0]
 	query := func() error {
@@ -54,7 +62,7 @@ func BenchmarkQuery(b *testing.B) {
 	}
 	for _, callers := range []int{1, 16} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
-			const batch = 20
+			batch := 160 / size
 			// timed returns how long it takes for every caller to run do batch times.
 			timed := func(do func() error) time.Duration {
 				var all sync.WaitGroup
@@ -87,7 +95,36 @@ func BenchmarkQuery(b *testing.B) {
 	}
 }
 
-// queryNodes starts a network on loopback whose nodes answer the query "echo".
+// BenchmarkPeers compares Node.Peers with the snapshot of the node that commands ask for. The allocations include those
+// of the whole network's gossip.
+func BenchmarkPeers(b *testing.B) {
+	for _, size := range queryBenchSizes {
+		b.Run(fmt.Sprint("nodes=", size), func(b *testing.B) {
+			n := queryNodes(b, size)[0]
+			measure := func(name string, list func() (peers int, err error)) {
+				b.Run(name, func(b *testing.B) {
+					b.ReportAllocs()
+					for b.Loop() {
+						if peers, err := list(); err != nil || peers != size-1 {
+							b.Fatalf("got %d peers and %v, want %d", peers, err, size-1)
+						}
+					}
+				})
+			}
+			measure("Peers", func() (int, error) {
+				peers, err := n.Peers(b.Context())
+				return len(peers), err
+			})
+			measure("snapshot", func() (int, error) {
+				picture, err := n.Picture(b.Context())
+				return len(picture.Gossip.Peers), err
+			})
+		})
+	}
+}
+
+// queryNodes starts a network on loopback whose nodes answer the query "echo". It returns once the first node lists
+// all others as alive, and the nodes have had time to measure each other.
 func queryNodes(b *testing.B, size int) []*host.Node {
 	ctx := context.Background()
 	nodes := []*host.Node{benchNode(b, "far", instance.Options{}, func(*config.Config) {})}
@@ -102,5 +139,15 @@ func queryNodes(b *testing.B, size int) []*host.Node {
 	if err != nil {
 		b.Fatal(err)
 	}
-	return nodes
+
+	ticker := time.NewTicker(5 * time.Second)
+	defer ticker.Stop()
+	for range 12 {
+		<-ticker.C
+		if len(nodes[0].Order()) == size-1 {
+			return nodes
+		}
+	}
+	b.Fatalf("the first node can query %d peers, want %d", len(nodes[0].Order()), size-1)
+	return nil
 }
