@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -22,8 +23,8 @@ import (
 var queryBenchSizes = []int{8, 80}
 
 // BenchmarkQuery compares complete queries with plain gRPC calls over mTLS to all other hosts in
-// parallel. Both echo 100 bytes. The two alternate, so that a busy machine
-// affects them alike. See docs/reference/performance.md for results.
+// parallel. Both echo 100 bytes. The two alternate, so that a busy machine affects them alike, and the
+// CPU time of both includes the network's gossip. See docs/reference/performance.md for results.
 //
 // The published figures are the medians of three runs.
 func BenchmarkQuery(b *testing.B) {
@@ -63,10 +64,10 @@ func benchmarkQuery(b *testing.B, size int) {
 	for _, callers := range []int{1, 16} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			batch := 160 / size
-			// timed returns how long it takes for every caller to run do batch times.
-			timed := func(do func() error) time.Duration {
+			// timed has every caller run do batch times, and adds the cost to total.
+			timed := func(total *roundCost, do func() error) {
 				var all sync.WaitGroup
-				began := time.Now()
+				began, cpuBefore := time.Now(), queryBenchCPU(b)
 				for range callers {
 					all.Go(func() {
 						for range batch {
@@ -77,22 +78,39 @@ func benchmarkQuery(b *testing.B, size int) {
 					})
 				}
 				all.Wait()
-				return time.Since(began)
+				total.wall += time.Since(began)
+				total.cpu += queryBenchCPU(b) - cpuBefore
 			}
-			timed(query) // opens the connections
-			timed(plain)
-			var queryTime, plainTime time.Duration
+
+			timed(new(roundCost), query) // opens the connections
+			timed(new(roundCost), plain)
+			var queries, calls roundCost
 			for b.Loop() {
-				queryTime += timed(query)
-				plainTime += timed(plain)
+				timed(&queries, query)
+				timed(&calls, plain)
 			}
+
 			rounds := float64(b.N * callers * batch)
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(rounds/queryTime.Seconds(), "queries/s")
-			b.ReportMetric(rounds/plainTime.Seconds(), "plain/s")
-			b.ReportMetric(plainTime.Seconds()/queryTime.Seconds(), "ratio")
+			b.ReportMetric(rounds/queries.wall.Seconds(), "queries/s")
+			b.ReportMetric(rounds/calls.wall.Seconds(), "plain/s")
+			b.ReportMetric(calls.wall.Seconds()/queries.wall.Seconds(), "ratio")
+			b.ReportMetric(queries.cpu.Seconds()*1e6/rounds/float64(size), "cpu-µs/node")
+			b.ReportMetric(queries.cpu.Seconds()/calls.cpu.Seconds(), "cpu-ratio")
 		})
 	}
+}
+
+// A roundCost is the time that rounds of queries or of plain calls have taken.
+type roundCost struct{ wall, cpu time.Duration }
+
+// queryBenchCPU returns the CPU time that the process has used.
+func queryBenchCPU(b *testing.B) time.Duration {
+	var used syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 // BenchmarkPeers compares Node.Peers with the snapshot of the node that commands ask for. The allocations include those
