@@ -1,7 +1,9 @@
 package wire
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -30,8 +32,22 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error
 		return s, fmt.Errorf("broadcast: the admission chain belongs to %s, not to the sender",
 			s.Chain.Subject().ID().Short())
 	}
-	s.Broadcast, err = pki.OpenBroadcast(s.Statement, g.network)
+	s.Broadcast, err = g.openBroadcast(s.Statement)
 	return s, err
+}
+
+// openBroadcast is [pki.OpenBroadcast] with a cache, because a node receives each broadcast from several peers.
+func (g *Gate) openBroadcast(e pki.Envelope) (pki.Broadcast, error) {
+	// Only the payload varies in length, so different envelopes cannot yield the same bytes.
+	hash := sha256.Sum256(slices.Concat(e.Key[:], e.Seal, e.Payload))
+	if b, ok := g.opened.get(hash); ok {
+		return b, nil
+	}
+	b, err := pki.OpenBroadcast(e, g.network)
+	if err == nil {
+		g.opened.put(hash, b)
+	}
+	return b, err
 }
 
 func broadcastMessage(s broadcasts.Sealed) *gossippb.Broadcast {

@@ -35,6 +35,11 @@ func TestForgedBroadcasts(t *testing.T) {
 	foreign.Statement = testutil.Must(b.Seal(nw.server, otherGenesis.Network()))
 	modified.Statement.Payload = slices.Clone(good.Statement.Payload)
 	modified.Statement.Payload[len(modified.Statement.Payload)-1] ^= 1
+	badSignature, otherSender := good, good
+	badSignature.Statement.Seal = slices.Clone(good.Statement.Seal)
+	badSignature.Statement.Seal[0] ^= 1
+	otherSender.Statement.Key = nw.client.Key()
+	otherSender.Chain = nw.clientChain
 	badName := good
 	badName.Statement = testutil.Must(nw.server.Seal(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
@@ -46,6 +51,8 @@ func TestForgedBroadcasts(t *testing.T) {
 		"a chain of another network": {nw.signBroadcast(nw.server, testutil.Must(pki.AdmitRoot(nw.founder, otherGenesis, nw.server.Key(), now)), b), "broadcast: verify chain: link 1: belongs to network " + otherGenesis.Network().String() + ", expected " + nw.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: invalid signature"},
 		"modified payload":           {modified, "open broadcast: invalid signature"},
+		"modified signature":         {badSignature, "open broadcast: invalid signature"},
+		"another sender":             {otherSender, "open broadcast: invalid signature"},
 		"invalid name":               {badName, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		t.Log(what)

@@ -33,8 +33,8 @@ const (
 //
 //  1. Everything in its caches was verified here or in an earlier run (see Recall), and is matched
 //     by all the bytes that the verification read. A cache hit never changes the outcome.
-//  2. It caches the newest member record of at most maxCached nodes, and as many chains and chain
-//     prefixes, dropping the oldest. A node that keeps restarting thus takes one entry.
+//  2. It caches the newest member record of at most maxCached nodes, and as many chains, chain
+//     prefixes and broadcasts, dropping the oldest. A node that keeps restarting thus takes one entry.
 //  3. Checks that depend on the clock are never cached.
 type Gate struct {
 	genesis  pki.Genesis
@@ -42,6 +42,7 @@ type Gate struct {
 	contacts cache[*view.Contact] // by key
 	chains   cache[pki.Chain]     // by hash, as the links
 	links    cache[struct{}]      // chain prefixes
+	opened   cache[pki.Broadcast] // by the hash of the envelope
 	counts   struct{ contacts, chains, known atomic.Uint64 }
 }
 
