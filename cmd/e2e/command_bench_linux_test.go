@@ -75,19 +75,6 @@ func (l *memberLister) run(b *testing.B) {
 	l.ms = append(l.ms, cpu.Seconds()*1e3)
 }
 
-// startRivalOf starts a network whose nodes run the given g2g binary.
-func startRivalOf(b *testing.B, binary string, members int) *rival {
-	r := &rival{host: newHost(b)}
-	for i := range members {
-		s := newSite(b, fmt.Sprint("n", i))
-		s.enter = r.host.enter()
-		s.binary = binary
-		r.members = append(r.members, s)
-	}
-	network(b, r.members)
-	return r
-}
-
 // runOnHost runs a program on the rival's host, and returns its output and CPU time. It does not use nsenter, whose time
 // would count too.
 func (r *rival) runOnHost(b *testing.B, words ...string) (output string, cpu time.Duration) {
