@@ -30,7 +30,6 @@ const (
 type proxyPair struct {
 	name, address string
 	pids          []int
-	baseline      *proxyPair // what its rate is compared with
 }
 
 // haproxyPair starts two HAProxy processes. In mode "http" they proxy each call, and in mode "tcp"
@@ -71,10 +70,10 @@ func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
 }
 
 // g2gPair starts two nodes with a route to the backend and a forward. Both of those get the flags.
-func g2gPair(b *testing.B, protocol, backend string, baseline *proxyPair, flags ...string) *proxyPair {
+func g2gPair(b *testing.B, protocol, backend string, flags ...string) *proxyPair {
 	far, near := pair(b)
 	return &proxyPair{
-		name: strings.Join(append([]string{"g2g,", protocol}, flags...), " "), address: connect(far, near, protocol, loadService, backend, flags...), baseline: baseline,
+		name: strings.Join(append([]string{"g2g,", protocol}, flags...), " "), address: connect(far, near, protocol, loadService, backend, flags...),
 		pids: []int{far.process.Process.Pid, near.process.Process.Pid},
 	}
 }
@@ -142,43 +141,55 @@ func median(values []float64) float64 {
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
-// BenchmarkProxy compares two nodes with two HAProxy processes for unary gRPC calls. The pairs take
-// turns within each round, and the table shows medians. Run it with -benchtime 1x.
+// BenchmarkProxy compares two nodes with two HAProxy processes for unary gRPC calls. The pairs take turns for seven
+// rounds of each load, and the output shows medians. The client, the proxies and the backend share the same cores.
 //
-// Each load has seven rounds. The client, both proxies and the backend share the same cores. Together with
-// BenchmarkDistantStream, it takes about four minutes.
+// Run it with -benchtime 1x. Each kind of rule takes about 80 s, and can be selected, as in BenchmarkProxy/grpc.
 func BenchmarkProxy(b *testing.B) {
 	testenv.NeedPrograms(b, "haproxy", "openssl", "bash")
 	backend := startLoadServer(b).address
-	perCall, perConn := haproxyPair(b, "http", backend), haproxyPair(b, "tcp", backend)
-	perCall.baseline, perConn.baseline = perCall, perConn
-	pairs := []*proxyPair{
-		perCall, g2gPair(b, "grpc", backend, perCall), g2gPair(b, "grpc", backend, perCall, "--balance=connection"),
-		perConn, g2gPair(b, "tcp", backend, perConn),
-	}
+	b.Run("grpc", func(b *testing.B) {
+		compareLoads(b, g2gPair(b, "grpc", backend), haproxyPair(b, "http", backend))
+	})
+	b.Run("connection", func(b *testing.B) {
+		compareLoads(b, g2gPair(b, "grpc", backend, "--balance=connection"), haproxyPair(b, "http", backend))
+	})
+	b.Run("tcp", func(b *testing.B) {
+		compareLoads(b, g2gPair(b, "tcp", backend), haproxyPair(b, "tcp", backend))
+	})
+}
+
+// compareLoads compares the pairs under each load.
+func compareLoads(b *testing.B, nodes, haproxy *proxyPair) {
 	for _, w := range []workload{
 		{conns: 1, callsPerConn: 1, bytes: 100},
+		{conns: 1, callsPerConn: 1, bytes: 1000},
 		{conns: 8, callsPerConn: 8, bytes: 100},
+		{conns: 8, callsPerConn: 8, bytes: 1000},
 		{conns: 2, callsPerConn: 1, bytes: 1 << 20},
 	} {
-		b.Run(fmt.Sprintf("calls=%d,bytes=%d", w.conns*w.callsPerConn, w.bytes), func(b *testing.B) { comparePairs(b, pairs, w) })
+		name := fmt.Sprintf("calls=%d,bytes=%d", w.conns*w.callsPerConn, w.bytes)
+		b.Run(name, func(b *testing.B) { comparePairs(b, nodes, haproxy, w) })
 	}
 }
 
-// comparePairs measures each pair in every round, and logs the medians. A pair's baseline must not come after it in pairs.
-func comparePairs(b *testing.B, pairs []*proxyPair, w workload) {
-	rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
-	for round := range benchRounds {
-		for _, p := range pairs {
-			rate, cpu := p.measure(b, w, benchTime)
-			rates[p], micros[p] = append(rates[p], rate), append(micros[p], cpu)
-			ratios[p] = append(ratios[p], rate/rates[p.baseline][round])
-		}
+// comparePairs measures both pairs in every round, and logs the medians.
+func comparePairs(b *testing.B, nodes, haproxy *proxyPair, w workload) {
+	var rates, rateRatios, micros, cpuRatios []float64
+	for range benchRounds {
+		baseRate, baseCPU := haproxy.measure(b, w, time.Second)
+		rate, cpu := nodes.measure(b, w, time.Second)
+		rates = append(rates, rate)
+		rateRatios = append(rateRatios, rate/baseRate)
+		micros = append(micros, cpu)
+		cpuRatios = append(cpuRatios, cpu/baseCPU)
 	}
-	for _, p := range pairs {
-		b.Logf("%-30s %6.0f calls/s  %.2f of HAProxy (%.2f to %.2f)  %6.0f µs CPU per call",
-			p.name, median(rates[p]), median(ratios[p]), slices.Min(ratios[p]), slices.Max(ratios[p]), median(micros[p]))
+
+	logMedians := func(unit string, values, ratios []float64) {
+		b.Logf("%6.0f %s, %.2f of HAProxy (%.2f to %.2f)", median(values), unit, median(ratios), slices.Min(ratios), slices.Max(ratios))
 	}
+	logMedians("calls/s", rates, rateRatios)
+	logMedians("µs CPU per call", micros, cpuRatios)
 }
 
 // relayDelayed passes the connections of l to target, with a delay in each direction.

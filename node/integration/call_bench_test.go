@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"math/big"
 	"net"
 	"slices"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	grpcresolver "google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/g2g-net/g2g/node"
@@ -65,9 +68,9 @@ func benchServer(b *testing.B, creds credentials.TransportCredentials) (at strin
 }
 
 // benchDial returns a plain gRPC connection to the address at, which is closed when the benchmark ends.
-func benchDial(b *testing.B, at string, creds credentials.TransportCredentials) *grpc.ClientConn {
+func benchDial(b *testing.B, at string, creds credentials.TransportCredentials, options ...grpc.DialOption) *grpc.ClientConn {
 	b.Helper()
-	conn, err := grpc.NewClient(at, grpc.WithTransportCredentials(creds))
+	conn, err := grpc.NewClient(at, append(options, grpc.WithTransportCredentials(creds))...)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -130,6 +133,17 @@ func benchNode(b *testing.B, name string, opt instance.Options, change func(*con
 	return &host.Node{Node: (*node.Node)(n.Handle)}
 }
 
+// awaitServing blocks until n knows the given number of providers of a service.
+func awaitServing(n *host.Node, service string, providers int) {
+	for {
+		replaced := partsOf(n.Node).Self.OrderReplaced()
+		if len(n.Serving(service)) >= providers {
+			return
+		}
+		<-replaced
+	}
+}
+
 // A benchWay is one way to call a service.
 type benchWay struct {
 	name   string
@@ -158,10 +172,7 @@ func benchWays(b *testing.B) []benchWay {
 	if _, err := near.Join(context.Background(), token, ""); err != nil {
 		b.Fatal(err)
 	}
-	// Wait until the near node knows the provider of the routed service.
-	for replaced := partsOf(near.Node).Self.OrderReplaced(); len(near.Serving(benchRouted)) == 0; replaced = partsOf(near.Node).Self.OrderReplaced() {
-		<-replaced
-	}
+	awaitServing(near, benchRouted, 1)
 	toFar, err := near.Dial(context.Background(), "far")
 	if err != nil {
 		b.Fatal(err)
@@ -218,26 +229,87 @@ func BenchmarkCallCost(b *testing.B) {
 }
 
 // BenchmarkCallsAtOnce compares the time that 64 concurrent callers need for 256 calls, in each way in turn.
-func BenchmarkCallsAtOnce(b *testing.B) {
-	ways := benchWays(b)
+func BenchmarkCallsAtOnce(b *testing.B) { reportCalls(b, timeBatches(b, benchWays(b), 64)) }
+
+// timeBatches has concurrent callers make a batch of 256 calls in each way in turn. It returns the time per call of each
+// batch, by the name of the way.
+func timeBatches(b *testing.B, ways []benchWay, callers int) map[string][]time.Duration {
+	const batch = 256
 	message := wrapperspb.Bytes(make([]byte, 100))
 	spent := map[string][]time.Duration{}
 	for b.Loop() {
 		for _, w := range ways {
 			began := time.Now()
 			var all sync.WaitGroup
-			for range 64 {
+			for range callers {
 				all.Go(func() {
-					for range 4 {
+					for range batch / callers {
 						w.call(b, message)
 					}
 				})
 			}
 			all.Wait()
-			spent[w.name] = append(spent[w.name], time.Since(began)/256)
+			spent[w.name] = append(spent[w.name], time.Since(began)/batch)
 		}
 	}
-	reportCalls(b, spent)
+	return spent
+}
+
+// BenchmarkNewClient compares a 100-byte call through Node.NewClientAllowing with plain gRPC over mutual TLS, which takes turns
+// among as many servers. Calls that are spread over more connections share fewer writes, so it also shows the ratio to a
+// single server. With -cpu 1, the time is the CPU time of the caller and the providers together.
+func BenchmarkNewClient(b *testing.B) {
+	for _, providers := range []int{1, 10} {
+		b.Run(fmt.Sprint("providers=", providers), func(b *testing.B) {
+			ways := []benchWay{newClientWay(b, providers), roundRobinWay(b, "mTLS", providers), roundRobinWay(b, "single", 1)}
+			for _, callers := range []int{1, 64} {
+				b.Run(fmt.Sprint("calls=", callers), func(b *testing.B) {
+					spent := timeBatches(b, ways, callers)
+					client, plain := medianMicros(spent["NewClient"]), medianMicros(spent["mTLS"])
+					b.ReportMetric(client, "NewClient-µs")
+					b.ReportMetric(plain, "mTLS-µs")
+					b.ReportMetric(client/plain, "NewClient/mTLS")
+					b.ReportMetric(client/medianMicros(spent["single"]), "NewClient/single")
+					b.ReportMetric(0, "ns/op")
+				})
+			}
+		})
+	}
+}
+
+// newClientWay starts a caller and its providers, and waits until the caller knows all of them.
+func newClientWay(b *testing.B, providers int) benchWay {
+	b.Helper()
+	options := instance.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
+	far := benchNode(b, "far", options, func(*config.Config) {})
+	token, _, err := far.Nominate(b.Context(), node.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 10})
+	testutil.NoError(b, err)
+
+	options.Token = token.Reveal()
+	for i := range providers - 1 {
+		benchNode(b, fmt.Sprint("far", i), options, func(*config.Config) {})
+	}
+	near := benchNode(b, "near", instance.Options{Token: token.Reveal()}, func(*config.Config) {})
+	awaitServing(near, benchOwn, providers)
+
+	conn := testutil.Must(near.NewClientAllowing("g2g:///"+benchOwn, node.Allow("*")))
+	b.Cleanup(func() { _ = conn.Close() })
+	return benchWay{"NewClient", conn, benchOwn}
+}
+
+// roundRobinWay starts plain gRPC servers with mutual TLS, and a client that takes turns among them.
+func roundRobinWay(b *testing.B, name string, servers int) benchWay {
+	b.Helper()
+	mutualTLS := credentials.NewTLS(staticTLS(b))
+	var state grpcresolver.State
+	for range servers {
+		state.Addresses = append(state.Addresses, grpcresolver.Address{Addr: benchServer(b, mutualTLS)})
+	}
+	fixed := manual.NewBuilderWithScheme("fixed")
+	fixed.InitialState(state)
+
+	roundRobin := grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`)
+	return benchWay{name, benchDial(b, "fixed:///bench", mutualTLS, grpc.WithResolvers(fixed), roundRobin), benchRouted}
 }
 
 // BenchmarkReadiness compares a call to a Go service with one whose program has a health server. That server does not
