@@ -174,7 +174,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 				return nil, err
 			}
 			c.remote.Store(new(conn.RemoteAddr()))
-			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince, ungreeted: &c.ungreeted}, nil
+			return &settingsReader{Conn: combineAcks(conn), streams: &b.streams, awaitedSince: &c.awaitedSince, ungreeted: &c.ungreeted}, nil
 		}),
 		grpc.WithNoProxy(),
 		grpc.WithAuthority(b.authority()),

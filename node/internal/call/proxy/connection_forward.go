@@ -55,7 +55,7 @@ func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	if d.server.application {
 		conn = newEncodingConn(conn)
 	}
-	return d.TransportCredentials.ServerHandshake(conn)
+	return d.TransportCredentials.ServerHandshake(combineAcks(conn))
 }
 
 // tunnel carries a client's whole connection to a provider, and returns when it has ended. It sends true to taken once
