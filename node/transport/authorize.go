@@ -162,7 +162,7 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 	if !rule.allows(member.Mode()) {
 		return nil, refuse(rule.Method, "not allowed in "+member.Mode().String()+" mode")
 	}
-	return context.WithValue(withConnection(ctx, open), memberKey{}, member), nil
+	return &memberContext{Context: ctx, open: open, member: member}, nil
 }
 
 func refuse(method, why string) error {
@@ -171,10 +171,30 @@ func refuse(method, why string) error {
 
 type memberKey struct{}
 
+// A memberContext is the context of a call that a member may make. It takes one allocation, where context.WithValue would
+// take three.
+type memberContext struct {
+	context.Context
+	open   *connection
+	member pki.Member
+}
+
+func (c *memberContext) Value(key any) any {
+	switch key.(type) {
+	case openKey:
+		return c.open
+	case memberKey:
+		return &c.member
+	}
+	return c.Context.Value(key)
+}
+
 // MemberFrom returns the caller of a method on the gossip port, as verified for this call.
 func MemberFrom(ctx context.Context) (pki.Member, bool) {
-	member, ok := ctx.Value(memberKey{}).(pki.Member)
-	return member, ok
+	if member, ok := ctx.Value(memberKey{}).(*pki.Member); ok {
+		return *member, true
+	}
+	return pki.Member{}, false
 }
 
 // RolesFrom returns the present roles of the caller that [MemberFrom] returns.

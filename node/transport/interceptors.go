@@ -63,7 +63,7 @@ func (c checks) wrap(s service) *grpc.ServiceDesc {
 func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(impl any, stream grpc.ServerStream) (err error) {
 		defer c.recoverer.Catch(name, &err)
-		tracked := trackedStream{}
+		tracked := new(trackedStream)
 		if unary {
 			tracked.calls = &c.traffic.method(name).answered
 			tracked.calls.count.Add(1)
@@ -100,8 +100,8 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		}
 
 		tracked.subtype = codec.Subtype(ctx)
-		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
-		tracked.ServerStream = streamWith{stream, ctx}
+		tracked.ServerStream = stream
+		tracked.ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 
 		tracked.call.Attribute(inflight.ByBackend, true)
 		inflight.MarkHandled(stream)
@@ -116,13 +116,13 @@ var errPanicked = status.Error(codes.Internal, "the handler panicked")
 
 // A trackedStream reports its sends to the tracker, and encodes messages with the program's codec.
 type trackedStream struct {
-	grpc.ServerStream
+	streamWith
 	call    *inflight.Call
 	calls   *calls // counts the bytes of a unary call
 	subtype string
 }
 
-func (s trackedStream) RecvMsg(m any) error {
+func (s *trackedStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(codec.Program{Message: m, Subtype: s.subtype})
 	if err == nil && s.calls != nil {
 		s.calls.received.Add(sizeOf(m))
@@ -130,7 +130,7 @@ func (s trackedStream) RecvMsg(m any) error {
 	return err
 }
 
-func (s trackedStream) SendMsg(m any) error {
+func (s *trackedStream) SendMsg(m any) error {
 	size := sizeOf(m)
 	if s.calls != nil {
 		s.calls.sent.Add(size)
