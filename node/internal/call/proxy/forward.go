@@ -29,9 +29,10 @@ type forward struct {
 func (f *forward) application() bool { return f.protocol == config.ProtocolGRPCApp }
 
 // pass hands a gRPC call to a provider.
-func (f *forward) pass(in grpc.ServerStream, conn *inflight.Conn, method string) error {
+func (f *forward) pass(in grpc.ServerStream, method string) error {
 	ctx := in.Context()
-	call, err := f.rule.BeginMethod(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
+	client := clientOf(ctx)
+	call, err := f.rule.BeginMethod(ctx, client.load, pki.Member{}, method, client.load.Aborter(ctx))
 	if err != nil {
 		return err
 	}
@@ -46,6 +47,13 @@ func (f *forward) pass(in grpc.ServerStream, conn *inflight.Conn, method string)
 	}
 	if err := through.memory.add(through.headers); err != nil {
 		return call.End(err)
+	}
+
+	if client.streams.RequestsComplete() {
+		through.source.readAhead()
+	}
+	if through.source.complete {
+		through.headers[completeKey] = completeValue
 	}
 
 	through.source.keepFirst = f.upstreams.Current().Wait

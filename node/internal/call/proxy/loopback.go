@@ -98,7 +98,7 @@ func (r *Routes) handleLoopback(_ any, in grpc.ServerStream) error {
 	if caller.ID.IsZero() {
 		return unsent(in, errNotMember)
 	}
-	return r.Handle(in, loadOf(in.Context()), caller)
+	return r.Handle(in, clientOf(in.Context()).load, caller)
 }
 
 func (l *loopback) dial(ctx context.Context, _ string) (net.Conn, error) {

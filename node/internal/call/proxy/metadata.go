@@ -26,7 +26,12 @@ const (
 	PeerRoles = "g2g-peer-roles"
 
 	reservedPrefix = "g2g-"
+
+	// completeKey tells a route that the request is one small message, which follows the headers at once.
+	completeKey = reservedPrefix + "complete"
 )
+
+var completeValue = []string{"true"}
 
 // endToEnd lists the keys reserved by gRPC that a proxy passes on. The others are hop-by-hop.
 var endToEnd = []string{

@@ -29,7 +29,7 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 // next to the gRPC server that Go services use and that existing callers expect. A service that needs the rate can
 // use connection mode.
 //
-// Tuning this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
+// Further tuning of this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
 // net/http 0.36. Profile-guided optimization makes no difference.
 type passthrough struct {
 	source    source
@@ -39,6 +39,8 @@ type passthrough struct {
 	limits    limits
 	encodings encodings // of a call to an application
 	memory    metadataClaim
+
+	announcedComplete bool // the caller has sent completeKey
 }
 
 // newPassthrough returns the passthrough for in, which is a call to an application or to one gRPC service. The caller
@@ -61,6 +63,7 @@ func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, l 
 		p.encodings = encodingsOf(in.Context(), p.headers)
 		requests.KeepCompressed()
 	}
+	p.announcedComplete = len(p.headers[completeKey]) > 0
 	p.headers = strip(p.headers)
 	p.encodings.addTo(p.headers)
 	return p
@@ -74,7 +77,12 @@ func (p *passthrough) close() {
 // run makes the call on conn and carries it to its end. The trailers are for the caller, unless the
 // call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
 func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, seen *attempt.Attempt, compression string) (metadata.MD, error) {
-	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, p.headers))
+	ctx = metadata.NewOutgoingContext(ctx, p.headers)
+	// A complete source can neither fail nor block, so its outbound stream can simply end with the inbound call.
+	cancel := func() {}
+	if !p.source.complete {
+		ctx, cancel = context.WithCancel(ctx)
+	}
 	defer cancel()
 
 	responses, readerOption := flowctl.Outbound()
@@ -200,7 +208,9 @@ func (p *passthrough) setResponseEncoding(reader *flowctl.Reader, arriving strin
 		return false
 	}
 	// Compress the response again if the caller accepts gzip.
-	if arriving != "gzip" || grpc.SetSendCompressor(ctx, "gzip") != nil {
+	compresses := arriving == "gzip" && grpc.SetSendCompressor(ctx, "gzip") == nil
+	// Otherwise, gRPC would use the request's encoding. If that has none, an explicit one would only add a header.
+	if !compresses && inflight.Compression(ctx) != "" {
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
 	return arriving != ""

@@ -13,8 +13,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 )
 
-// frameOverhead is added to the size of each kept message, so that empty ones count too.
-const frameOverhead = 64
+const (
+	// frameOverhead is added to the size of each kept message, so that empty ones count too.
+	frameOverhead = 64
+
+	// maxComplete limits the message of a complete request. A route waits for all of it before it calls the backend.
+	maxComplete = 16 << 10
+)
 
 // A source copies a caller's messages to the outbound stream. Until the call is settled, it keeps
 // them so that it can replay them on another stream.
@@ -25,6 +30,10 @@ type source struct {
 	limits    limits
 	keepFirst bool        // the first message is kept even if memory is scarce, unless it arrives in pieces
 	settled   atomic.Bool // no other stream will be tried
+
+	// Set by readAhead. Only run changes ahead afterward.
+	ahead    []received
+	complete bool // ahead has one small message and the end of the request
 
 	mu          sync.Mutex // held while sending, which keeps the messages in order
 	attached    sync.Cond  // signals a change of out or closed
@@ -41,8 +50,71 @@ type source struct {
 	err         error
 }
 
+// A received is the result of one read from the caller: a message, or the error that ends its side.
+type received struct {
+	frame *frame
+	err   error
+}
+
+// readAhead reads the start of a request that the caller has sent completely. It would block for any other, and must
+// precede attach.
+//
+// Most requests are one small message. Having all of it saves a goroutine, and lets gRPC write the headers, the message
+// and the end of the stream together.
+func (s *source) readAhead() {
+	// Nothing accounts for a decompressed message while the call waits for a provider.
+	if inflight.Compression(s.in.Context()) != "" {
+		return
+	}
+
+	first := s.read()
+	s.ahead = append(make([]received, 0, 2), first)
+	if first.err != nil || first.frame.isPiece() || first.frame.data.Len() > maxComplete {
+		return
+	}
+
+	second := s.read()
+	s.ahead = append(s.ahead, second)
+	s.complete = errors.Is(second.err, io.EOF)
+}
+
+// read blocks until the caller has sent another message or has ended its side.
+func (s *source) read() received {
+	f := new(frame)
+	err := f.receive(s.in, s.reader)
+	if err == nil {
+		return received{frame: f, err: s.limits.checkSize(f, inflight.Request)}
+	}
+	if !errors.Is(err, io.EOF) {
+		s.limits.noteRequestError(err)
+	}
+	return received{frame: f, err: err}
+}
+
+// next is like read, but first returns what was read ahead.
+func (s *source) next() received {
+	if len(s.ahead) == 0 {
+		return s.read()
+	}
+	r := s.ahead[0]
+	s.ahead = s.ahead[1:]
+	return r
+}
+
 // attach replays the kept messages on out and sends later ones there.
 func (s *source) attach(out grpc.ClientStream, cancel context.CancelFunc) {
+	isFirst := s.replay(out, cancel)
+	switch {
+	case !isFirst:
+	case s.complete: // gRPC queues a stream's first message without waiting for the receiver
+		s.run()
+	default:
+		go s.run()
+	}
+}
+
+// replay makes out the current stream, and sends it what the earlier ones got. It reports whether there were none.
+func (s *source) replay(out grpc.ClientStream, cancel context.CancelFunc) (isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.out, s.cancel = out, cancel
@@ -56,11 +128,12 @@ func (s *source) attach(out grpc.ClientStream, cancel context.CancelFunc) {
 		cancel()
 	case s.ended:
 		_ = out.CloseSend()
-	case !s.started:
-		s.started = true
-		go s.run()
 	}
 	s.attached.Signal()
+
+	isFirst = !s.started
+	s.started = true
+	return isFirst
 }
 
 // detach stops sending to the stream, which must have been canceled. It returns the error that ended
@@ -78,26 +151,33 @@ func (s *source) close() {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.release()
+	if !s.started {
+		s.dropAhead()
+	}
 	s.attached.Signal()
 }
 
 // run copies the caller's messages until the caller ends its side or no more are wanted.
 func (s *source) run() {
+	defer s.dropAhead()
 	for {
-		f := new(frame)
-		if err := f.receive(s.in, s.reader); err != nil {
-			s.limits.noteRequestError(err)
-			s.end(err)
+		r := s.next()
+		if r.err != nil {
+			s.end(r.err)
 			return
 		}
-		if err := s.limits.checkSize(f, inflight.Request); err != nil {
-			s.end(err)
-			return
-		}
-		if !s.send(f) {
+		if !s.send(r.frame) {
 			return
 		}
 	}
+}
+
+// dropAhead frees the messages that were read ahead and will not be sent.
+func (s *source) dropAhead() {
+	for _, r := range s.ahead {
+		r.frame.free()
+	}
+	s.ahead = nil
 }
 
 // send passes one message on, and reports whether more are wanted. It blocks while no stream is attached. It keeps the

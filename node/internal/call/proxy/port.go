@@ -177,7 +177,7 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 		return s.health(in, method)
 	}
 	if f != nil {
-		return f.pass(in, loadOf(in.Context()), method)
+		return f.pass(in, method)
 	}
 	s.logUnknown(service, method)
 	return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",

@@ -72,16 +72,16 @@ func newClientConn(conn net.Conn, calls *inflight.Tracker, kind inflight.Kind, r
 // A clientAddr lets a handler find its connection.
 type clientAddr struct {
 	net.Addr
-	load *inflight.Conn
+	conn *clientConn
 }
 
-// loadOf returns the tracker's record of the clientConn on which the call of ctx has arrived.
-func loadOf(ctx context.Context) *inflight.Conn {
+// clientOf returns the connection on which the call of ctx has arrived.
+func clientOf(ctx context.Context) *clientConn {
 	p, _ := peer.FromContext(ctx)
-	return p.LocalAddr.(clientAddr).load
+	return p.LocalAddr.(clientAddr).conn
 }
 
-func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr(), c.load} }
+func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr(), c} }
 
 func (c *clientConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)

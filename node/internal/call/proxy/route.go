@@ -359,6 +359,10 @@ func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, call
 		through.headers[PeerRoles] = []string{call.Roles.String()}
 	}
 
+	if through.announcedComplete { // a caller that claims this falsely only delays its own call
+		through.source.readAhead()
+	}
+
 	seen := &attempt.Attempt{Backend: true}
 	trailer, err := through.run(ctx, conn, seen, inflight.Compression(ctx))
 	endedBy := inflight.ByBackend

@@ -54,3 +54,38 @@ func TestStreamsFollowAModel(t *testing.T) {
 		}
 	}
 }
+
+// The requests are complete while no open stream awaits more from the client, unless a stream was beyond the limit.
+func TestRequestsComplete(t *testing.T) {
+	streams := NewStreams(3, func(int) {})
+	streams.Received([]byte(http2.ClientPreface))
+	var requests, responses bytes.Buffer
+	client, server := http2.NewFramer(&requests, nil), http2.NewFramer(&responses, nil)
+	headers := func(id uint32, ends bool) http2.HeadersFrameParam {
+		return http2.HeadersFrameParam{StreamID: id, EndHeaders: true, EndStream: ends}
+	}
+	check := func(after string, err error, want bool) {
+		t.Helper()
+		streams.Received(requests.Next(requests.Len()))
+		streams.Sent(responses.Next(responses.Len()))
+		if got := streams.RequestsComplete(); got != want || err != nil {
+			t.Errorf("after %s: got %t (%v), want %t", after, got, err, want)
+		}
+	}
+
+	check("headers", client.WriteHeaders(headers(1, false)), false)
+	check("a message", client.WriteData(1, false, []byte("m")), false)
+	check("a whole request beside it", client.WriteHeaders(headers(3, true)), false)
+	check("a second end of that request", client.WriteData(3, true, nil), false)
+	check("the response to that request", server.WriteHeaders(headers(3, true)), false)
+	check("the last message", client.WriteData(1, true, []byte("m")), true)
+
+	check("headers", client.WriteHeaders(headers(5, false)), false)
+	check("the client's reset", client.WriteRSTStream(5, http2.ErrCodeCancel), true)
+	check("headers", client.WriteHeaders(headers(7, false)), false)
+	check("an early response", server.WriteHeaders(headers(7, true)), true)
+
+	check("a second open stream", client.WriteHeaders(headers(9, true)), true)
+	check("a third open stream", client.WriteHeaders(headers(11, true)), true)
+	check("a stream beyond the limit", client.WriteHeaders(headers(13, false)), false)
+}
