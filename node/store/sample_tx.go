@@ -35,12 +35,13 @@ type sampleTx struct {
 
 	manifests  map[pki.ID]manifest.Manifest // a cache
 	cachedRuns int
+	buckets    map[string]*bbolt.Bucket // a cache; nil in a writable transaction
 }
 
 // read runs a read-only transaction. The caller holds s.mu and has opened the database.
 func (s *Samples) read(f func(*sampleTx) error) error {
 	return s.inner.view(func(tx *bbolt.Tx) error {
-		t := &sampleTx{Tx: tx, s: s}
+		t := &sampleTx{Tx: tx, s: s, buckets: map[string]*bbolt.Bucket{}}
 		if err := t.begin(); err != nil {
 			return err
 		}
@@ -177,7 +178,19 @@ func (t *sampleTx) setNumber(key string, n uint64) error {
 	return put(t.Tx, bucketMeta, key, binary.BigEndian.AppendUint64(nil, n))
 }
 
-func (t *sampleTx) bucket(name string) *bbolt.Bucket { return t.Bucket([]byte(name)) }
+// bucket returns a bucket, or nil if it is missing.
+func (t *sampleTx) bucket(name string) *bbolt.Bucket {
+	if t.Writable() { // bbolt then remembers the buckets itself, and they can be deleted
+		return t.Bucket([]byte(name))
+	}
+
+	b, known := t.buckets[name]
+	if !known {
+		b = t.Bucket([]byte(name))
+		t.buckets[name] = b
+	}
+	return b
+}
 
 // holds reports whether a sample is stored and belongs to a committed load.
 func (t *sampleTx) holds(key []byte) bool { return committed(t.bucket(bucketSamples).Get(key), t.load) }
@@ -230,7 +243,8 @@ func (t *sampleTx) add(e entry, makeSpace spaceMaker) (added bool, err error) {
 	if err := t.bucket(bucketReceived).Put(t.rankedKey(key), nil); err != nil {
 		return false, err
 	}
-	return true, t.bucket(bucketSamples).Put(key, append(binary.BigEndian.AppendUint64(nil, t.load), e.values...))
+	record := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(e.values)), t.load)
+	return true, t.bucket(bucketSamples).Put(key, append(record, e.values...))
 }
 
 // remove drops a sample without leaving a tombstone, so the node accepts it again.

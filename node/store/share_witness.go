@@ -116,9 +116,14 @@ func (s *Samples) ForgetWitnesses() {
 
 // witnesses returns the known witnesses of a sample.
 func (t *sampleTx) witnesses(key []byte) witnessSet {
+	l, _ := t.label(key)
+	return t.witnessesOf(key, l)
+}
+
+// witnessesOf is like witnesses for a caller that knows the sample's label.
+func (t *sampleTx) witnessesOf(key []byte, l label) witnessSet {
 	sh := &t.s.share
 	witnesses := sh.confirmations.of(binary.BigEndian.Uint64(key))
-	l, _ := t.label(key)
 	if sh.inventories.byOrigin[l.origin].serials.Has(l.serial) {
 		return witnesses.with(l.origin)
 	}

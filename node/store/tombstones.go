@@ -59,6 +59,15 @@ func (t *sampleTx) setVersion(key []byte, version uint16, day uint32) error {
 	return versions.Put(key, binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(nil, version), day))
 }
 
+// raiseVersion gives a stored sample at least the given version, which must be odd.
+func (t *sampleTx) raiseVersion(key []byte, version uint16) error {
+	before, _ := parseVersion(t.bucket(bucketVersions).Get(key))
+	if before == 0 && version == 1 { // nearly every sample has the default
+		return nil
+	}
+	return t.setVersion(key, max(version, before|1), 0)
+}
+
 // delete removes a sample and leaves a tombstone.
 func (t *sampleTx) delete(key []byte) error {
 	version := t.version(key)
