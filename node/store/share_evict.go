@@ -69,6 +69,7 @@ func (sh *share) mayHave(witnesses int, keyRange uint64) bool {
 
 // eachInRange calls f with the key and the stored value of each committed sample in a range.
 func (t *sampleTx) eachInRange(keyRange uint64, f func(key, value []byte)) {
+	defer readAhead(t.Tx)() // a store that has just become full may search all ranges
 	c := t.bucket(bucketSamples).Cursor()
 	start := binary.BigEndian.AppendUint64(nil, rangeStart(keyRange))
 	for k, v := c.Seek(start); k != nil && rangeOfKey(k) == keyRange; k, v = c.Next() {
