@@ -24,7 +24,7 @@ func BenchmarkTunnelConnect(b *testing.B) {
 	const rounds, conns = 21, 300
 	backend := listenLoopback(b)
 	go echoConnections(backend)
-	pairs := [2]*proxyPair{g2gPair(b, "tcp", backend.Addr().String(), nil), sshPair(b, backend.Addr().String())}
+	pairs := [2]*proxyPair{g2gPair(b, "tcp", backend.Addr().String()), sshPair(b, backend.Addr().String())}
 
 	for _, callers := range []int{1, 10} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
