@@ -508,7 +508,7 @@ func TestIdleCostOfGrants(t *testing.T) {
 			for _, role := range roles {
 				testutil.NoError(t, nodes[0].SetRoles(nw.t.Context(), node.Grant{Peer: nodes[1].ID(), Roles: roleSet(role)}))
 			}
-			nw.advance(time.Minute)
+			nw.advance(3 * time.Minute) // until the network is idle
 			before := written()
 			nw.advance(3 * time.Minute)
 			bytes = written() - before

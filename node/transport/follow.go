@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
@@ -46,9 +47,18 @@ func (s *GossipService) Follow(pb *gossippb.ProbeRequest, stream grpc.ServerStre
 	}
 }
 
-// Follow passes each validated response of a peer to receive, and returns the error that ends the stream.
-func Follow(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, req gossip.ProbeRequest, receive func(gossip.ProbeResponse)) error {
-	stream, err := gossippb.NewGossipClient(conn).Follow(ctx, wire.Encode(req).(*gossippb.ProbeRequest))
+// Follow passes each validated response of a peer to receive, and returns the error that ends the stream. Redialing the peer
+// ends it too.
+func (p *Pool) Follow(ctx context.Context, f gossip.Follow, gate *wire.Gate, receive func(gossip.ProbeResponse)) error {
+	conn, err := p.Conn(f.To, f.Addresses)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p.cancelOnRedial(f.To, cancel)
+
+	stream, err := gossippb.NewGossipClient(conn).Follow(ctx, wire.Encode(f.Request).(*gossippb.ProbeRequest))
 	if err != nil {
 		return err
 	}
@@ -57,10 +67,19 @@ func Follow(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate,
 		if err != nil {
 			return err
 		}
-		resp, err := gate.Response(time.Now(), pb, req)
+		resp, err := gate.Response(time.Now(), pb, f.Request)
 		if err != nil {
 			return err
 		}
 		receive(resp.(gossip.ProbeResponse))
+	}
+}
+
+// cancelOnRedial makes the replacement of a peer's gossip connection call cancel.
+func (p *Pool) cancelOnRedial(id pki.ID, cancel context.CancelFunc) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peer := p.peers[id]; peer != nil {
+		peer.conns[forGossip].endStream = cancel
 	}
 }

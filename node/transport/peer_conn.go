@@ -41,6 +41,8 @@ type peerConn struct {
 	generation int    // incremented to force a reconnect
 	warm       string // identifies the connection of the last RTT measurement
 
+	endStream context.CancelFunc // of the latest stream of heartbeats; nil before the first
+
 	freshened time.Time // when it was last replaced, redialed or promoted from fallback
 	keptUntil time.Time // a fallback counts as needed until this time
 	doubted   time.Time // when it became the fallback, if it was established then
@@ -76,6 +78,9 @@ func (l *peerConn) update(addresses []string, redial bool) {
 	}
 	if redial {
 		l.generation++
+	}
+	if redial && l.endStream != nil {
+		l.endStream() // it would keep the old connection open
 	}
 	l.resolver.UpdateState(l.endpoints(addresses))
 }

@@ -128,11 +128,7 @@ func (s *Self) Call(ctx context.Context, send gossip.Send) (gossip.Message, erro
 // Follow receives a peer's stream of heartbeats; see [driver.Network].
 func (s *Self) Follow(ctx context.Context, f gossip.Follow, receive func(gossip.ProbeResponse)) error {
 	m := s.Member()
-	conn, err := m.Pool.Conn(f.To, f.Addresses)
-	if err != nil {
-		return err
-	}
-	return transport.Follow(ctx, conn, m.Gate, f.Request, receive)
+	return m.Pool.Follow(ctx, f, m.Gate, receive)
 }
 
 // Explain adds the cause of a failed handshake to the error of a gossip call.
