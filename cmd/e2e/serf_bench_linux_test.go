@@ -24,7 +24,7 @@ type rival struct {
 // their cost when idle, and the time until all members have detected a failure. Run it with -benchtime 1x.
 //
 // Each product has its own network namespace, so that its traffic is counted separately. After measuring the idle cost,
-// the benchmark kills three members and suspends three, 70 s apart, and prints the median times. It takes about 15
+// the benchmark kills three members and suspends three, 70 s apart, and prints the median times. It takes about 17
 // minutes.
 func BenchmarkSerf(b *testing.B) {
 	const members, rounds = 32, 3

@@ -53,7 +53,7 @@ func TestIdleTraffic(t *testing.T) {
 			nodes := nw.startServers(count)
 			nw.advance(5 * time.Minute)
 			rates := nw.idleRates(4*time.Minute, nodes)
-			t.Logf("%d members, per second: %v", count, rates)
+			t.Logf("%d members: %.0f bytes in %.2f writes per second", count, rates["bytes"], rates["writes"])
 			if rates["Probe"] > 0.01 || rates["writes"] > 1.8 {
 				t.Errorf("%d members: got %.2f probes and %.2f writes per second, want at most 0.01 and 1.8", count, rates["Probe"], rates["writes"])
 			}

@@ -25,8 +25,6 @@ var queryBenchSizes = []int{8, 80}
 // BenchmarkQuery compares complete queries with plain gRPC calls over mTLS to all other hosts in
 // parallel. Both echo 100 bytes. The two alternate, so that a busy machine affects them alike, and the
 // CPU time of both includes the network's gossip. See docs/reference/performance.md for results.
-//
-// The published figures are the medians of three runs.
 func BenchmarkQuery(b *testing.B) {
 	for _, size := range queryBenchSizes {
 		b.Run(fmt.Sprint("nodes=", size), func(b *testing.B) { benchmarkQuery(b, size) })

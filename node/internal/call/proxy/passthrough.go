@@ -30,7 +30,8 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 // use connection mode.
 //
 // Further tuning of this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
-// net/http 0.36. Profile-guided optimization makes no difference.
+// net/http 0.36. Profile-guided optimization makes no difference, and all stats handlers together cost at most 7%. With
+// one call at a time, a third of the CPU time goes to waking threads as gRPC's goroutines hand the call on.
 type passthrough struct {
 	source    source
 	method    string
