@@ -14,6 +14,7 @@ import (
 // A ring is the state of the ring probe: once a round, every node probes its successor in the order
 // of IDs. Exchanges go to random peers, so without this probe a stopped node could go several
 // seconds without a call, and a node could wait as long for the incoming call that a verdict needs.
+// In an idle network, a stream replaces the probe; see ring_stream.go.
 type ring struct {
 	successor pki.ID    // zero if there is none
 	answered  bool      // it has answered since it became the successor

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/conn/frames"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -24,7 +23,9 @@ type pingable struct {
 	// writing has an element during a write. It is no mutex, because waiting for one stops the clock of testing/synctest.
 	writing chan struct{}
 	out     frames.Scanner
-	pinged  time.Time // guarded by Registry.mu
+	due     bool // a ping waits for the end of a frame
+
+	pinged time.Time // guarded by Registry.mu
 }
 
 func newPingable(conn net.Conn) *pingable {
@@ -35,20 +36,25 @@ func (c *pingable) Write(b []byte) (int, error) {
 	c.writing <- struct{}{}
 	defer func() { <-c.writing }()
 	c.out.Scan(b, nil)
-	return c.Conn.Write(b)
+	n, err := c.Conn.Write(b)
+	c.pingIfDue()
+	return n, err
 }
 
-// ping sends a PING frame, unless gRPC is in the middle of a write. It does not block.
+// ping sends a PING frame now, or after the frame that gRPC has begun. It blocks while gRPC writes.
 func (c *pingable) ping() {
-	if !chans.TrySend(c.writing, struct{}{}) {
-		return
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
+	c.due = true
+	c.pingIfDue()
+}
+
+// pingIfDue sends the PING frame if one is due and may be inserted. The caller must hold c.writing.
+func (c *pingable) pingIfDue() {
+	if c.due && c.out.AtGap() {
+		c.due = false
+		_ = http2.NewFramer(c.Conn, nil).WritePing(false, [8]byte{}) // gRPC notices a failure itself
 	}
-	go func() {
-		defer func() { <-c.writing }()
-		if c.out.AtGap() {
-			_ = http2.NewFramer(c.Conn, nil).WritePing(false, [8]byte{}) // gRPC notices a failure itself
-		}
-	}()
 }
 
 // KeepAlive pings the inbound gossip connections that will have been silent for keepaliveTime by its next call, and closes
@@ -68,7 +74,7 @@ func (r *Registry) KeepAlive(now, next time.Time, untranslated func(id pki.ID, l
 		}
 		if c.via != "" || !untranslated(c.claims.ID, hostOf(c.raw.LocalAddr()), hostOf(c.raw.RemoteAddr())) {
 			conn.pinged = now
-			conn.ping()
+			go conn.ping()
 		}
 		return false
 	})

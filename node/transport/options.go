@@ -49,7 +49,7 @@ func programOptions(l Limits) []grpc.DialOption {
 // call, so a pause costs three pings, which is far less than a handshake.
 //
 // A test before the next call would delay that call, and a new connection cannot be made while the relay is down.
-// Idle gossip connections are pinged only every keepaliveTime, to keep the traffic of quiet members low. Behind
+// Idle gossip connections are pinged at most every keepaliveTime, to keep the traffic of quiet members low. Behind
 // such a NAT, one gossip call can therefore fail before its connection is replaced.
 func programKeepalive(timeout time.Duration) grpc.DialOption {
 	return grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: timeout, PermitWithoutStream: true})
