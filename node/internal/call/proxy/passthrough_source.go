@@ -62,19 +62,21 @@ type received struct {
 // Most requests are one small message. Having all of it saves a goroutine, and lets gRPC write the headers, the message
 // and the end of the stream together.
 func (s *source) readAhead() {
-	// Nothing accounts for a decompressed message while the call waits for a provider.
+	// A decompressed message can be much larger than the stream's window, and the call may wait for a provider.
 	if inflight.Compression(s.in.Context()) != "" {
 		return
 	}
 
 	first := s.read()
 	s.ahead = append(make([]received, 0, 2), first)
+	s.call.Keep(first.frame.data.Len()) // the call may wait for a provider
 	if first.err != nil || first.frame.isPiece() || first.frame.data.Len() > maxComplete {
 		return
 	}
 
 	second := s.read()
 	s.ahead = append(s.ahead, second)
+	s.call.Keep(first.frame.data.Len() + second.frame.data.Len())
 	s.complete = errors.Is(second.err, io.EOF)
 }
 
@@ -136,8 +138,8 @@ func (s *source) replay(out grpc.ClientStream, cancel context.CancelFunc) (isFir
 	return isFirst
 }
 
-// detach stops sending to the stream, which must have been canceled. It returns the error that ended
-// the caller's side, if any. Whether the call is settled does not change until the next attach.
+// detach stops sending to the stream, which must have been canceled unless the source is complete. It returns the error that
+// ended the caller's side, if any. Whether the call is settled does not change until the next attach.
 func (s *source) detach() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,6 +162,7 @@ func (s *source) close() {
 // run copies the caller's messages until the caller ends its side or no more are wanted.
 func (s *source) run() {
 	defer s.dropAhead()
+	s.call.Keep(0) // from here on, send counts what it keeps
 	for {
 		r := s.next()
 		if r.err != nil {

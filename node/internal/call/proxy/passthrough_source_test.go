@@ -1,21 +1,29 @@
 package proxy
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
+	"log/slog"
+	"math"
+	"net"
 	"slices"
+	"sort"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -106,4 +114,41 @@ func nextOf[T any](t *testing.T, reports <-chan T) (report T) {
 		t.Fatal("the provider has received nothing")
 	}
 	return report
+}
+
+// A withoutProvider is a network whose calls wait for a provider until they end.
+type withoutProvider struct {
+	roundRobin
+	waiting chan struct{}
+}
+
+func (n *withoutProvider) Connect(upstream.Selection) (*grpc.ClientConn, error) {
+	wait := func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+		n.waiting <- struct{}{}
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(wait))
+}
+
+// A request that was read ahead counts toward the node's memory while its call waits for a provider.
+func TestRequestThatIsReadAheadIsCounted(t *testing.T) {
+	const size = 1000
+	calls := inflight.NewTracker(inflight.Config{})
+	space := func() int {
+		return sort.Search(math.MaxInt32, func(n int) bool { return !calls.Budget().CanKeep(int64(n)) })
+	}
+	before := space()
+
+	network := &withoutProvider{waiting: make(chan struct{}, 1)}
+	network.peers = []fakePeer{{id: first}}
+	forwards := NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler)})
+	t.Cleanup(forwards.Close)
+	testutil.Must(forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}})).Commit(0)
+
+	sendAtOnce(t, forwards.Status()[0].Bound, []int{size}, true)
+	nextOf(t, network.waiting)
+	if counted := before - space(); counted < size {
+		t.Errorf("%d bytes are counted, want at least %d", counted, size)
+	}
 }
