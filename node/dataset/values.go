@@ -188,7 +188,8 @@ func (v *values) ordinary(limit int) []byte {
 // array splits a JSON array into cells.
 func array(text []byte) (cells []string, problem string) {
 	// Without strings or nesting, every comma separates two cells, so the decoder is not needed.
-	if inner := text[1 : len(text)-1]; !bytes.ContainsAny(inner, `"[{`) {
+	inner, closed := bytes.CutSuffix(text[1:], []byte("]"))
+	if closed && !bytes.ContainsAny(inner, `"[{`) {
 		return strings.Split(string(inner), ","), ""
 	}
 	var list []jsontext.Value

@@ -52,6 +52,16 @@ func TestNaNForOtherMissingValues(t *testing.T) {
 	}
 }
 
+// A record that ends with the wrong bracket is invalid.
+func TestMismatchedBrackets(t *testing.T) {
+	for _, text := range []string{"[1.5, 2]\n[3, 4.5}", `{"x": 1.5, "y": 2} {"x": 3, "y": 4.5]`} {
+		_, r, err := read(text, Options{})
+		if err != nil || r.Bad != 1 || !strings.Contains(r.Faults[0].Why, "invalid JSON") {
+			t.Errorf("%q: got %v, %v; want one error about invalid JSON", text, r.Faults, err)
+		}
+	}
+}
+
 // objectSeeds are valid objects with each kind of value and escape.
 var objectSeeds = []string{
 	`{}`,
