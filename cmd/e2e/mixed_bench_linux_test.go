@@ -24,7 +24,8 @@ type releaseMix struct {
 // path BASELINE_BINARY. It prints their traffic and the times until all members have detected a failure, and fails if a
 // running member is declared dead. Run it with -benchtime 1x, as root. It takes about 15 minutes.
 //
-// The members of the previous release join when the others are already idle, and so know only old heartbeats.
+// The members of the previous release join when the others are already idle, and so know only old heartbeats. A
+// client-mode member of either release learns of a failure about 3 s after the servers.
 func BenchmarkMixedDetection(b *testing.B) {
 	const members = 8
 	baseline := os.Getenv("BASELINE_BINARY")
