@@ -73,6 +73,7 @@ func checkOf(c health.Check) *adminpb.PathCheck {
 	return &adminpb.PathCheck{
 		TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
 		RolesCommand: c.RolesCommand, OpenWorks: c.OpenWorks, Reason: string(c.Reason), OfferedProtocol: c.OfferedProtocol,
+		Address: c.Address,
 	}
 }
 

@@ -4,6 +4,9 @@ import (
 	"net"
 	"runtime"
 	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 )
 
 // portProbeTimeout limits a connection to this host. Only a firewall that drops packets makes it run out.
@@ -13,6 +16,9 @@ const portProbeTimeout = 200 * time.Millisecond
 // already accepts connections there. macOS, the BSDs and Windows let one socket bind a specific address
 // beside another's wildcard, and give the connections to the specific one. Linux refuses the second socket.
 func SharesPort(address string) bool {
+	if port := (config.Passage{Address: address}).MemberPort(); port != "" {
+		address = net.JoinHostPort(memberaddr.ForChecks.String(), port)
+	}
 	return runtime.GOOS != "linux" && sharesPort(address, net.Listen)
 }
 

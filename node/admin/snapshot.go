@@ -119,7 +119,7 @@ func selfOf(p Picture) *adminpb.Self {
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected, DataOverCapacity: p.DataOverCapacity,
-		DataReplicated: p.DataReplicated,
+		DataReplicated: p.DataReplicated, MemberAddress: memberaddr.Of(p.ID).String(),
 	}
 	self.HasRules = true
 	self.Routes = rulesOf(p.Routes)

@@ -342,7 +342,8 @@ var table = []Key{
 			"order. With wait = true, it holds calls while no provider is available. With balance = \"connection\", it " +
 			"sends all calls of a client connection to one provider, which is faster. With local = true, it prefers " +
 			"this node's own route, as grpc-app and http-proxy forwards always do. With protocol = \"http-proxy\", the port " +
-			"is an HTTP proxy for the hosts SERVICE.g2g and SERVICE.MEMBER.g2g. The environment variable " +
+			"is an HTTP proxy for the hosts SERVICE.g2g and SERVICE.MEMBER.g2g. With listen = \"members:PORT\", it listens " +
+			"on the member address of each member in allow, which leads only to that member. The environment variable " +
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },

@@ -46,7 +46,8 @@ type Passage struct {
 	Service string
 
 	// Address is host:port or unix:/path. In a route rule, it is the address of the backend. In a
-	// forward rule, it is the local address to listen on.
+	// forward rule, it is the local address to listen on. There, members:PORT stands for the member address of each
+	// member in Allow, which leads only to that member. It requires [ProtocolTCP], and a list without "*".
 	Address string
 
 	// Pick is the load balancing policy, either [PickNear] (the default) or [PickOrder]. It applies
@@ -120,7 +121,7 @@ const (
 
 	forwardRule = passageRule + `A forward can also have the protocol "http-proxy", with the service "*" or the lowercase ` +
 		`name of a TCP service without dots. To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
-		`IP address and a port, such as 127.0.0.1:9100. Any address but loopback requires "sources", a list of IP addresses ` +
+		`IP address and a port, such as 127.0.0.1:9100, or for "tcp", members:PORT. Any address but loopback requires "sources", a list of IP addresses ` +
 		`and CIDR networks. "socket_mode" is a string such as "0660". Forwards can share an address if all have "http-proxy", or ` +
 		`if all have "grpc" and balance calls. Port 0 picks a free port. "pick" is "near" or "order". "wait" and "local" ` +
 		`("grpc" and "tcp" only) are true or false`
@@ -209,6 +210,8 @@ func checkForwardPort(p Passage) string {
 	switch ip, err := netip.ParseAddr(cmp.Or(host, "::")); {
 	case reason != "":
 		return reason
+	case p.MemberPort() != "":
+		return p.checkMembers()
 	case err != nil:
 		return "not a loopback address or another IP address"
 	case !ip.IsLoopback() && p.Sources == "":
@@ -230,6 +233,10 @@ func crossRoutes(k Key, c Config) (violations []violation) {
 		for _, f := range c.Forwards {
 			if samePort(r.Address, f.Address) {
 				violations = append(violations, k.violation(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
+			}
+			if f.mayListenAt(r.Address) {
+				violations = append(violations, k.violation(i, r.text(), "with local, the forward on "+f.Address+
+					" listens on this node's member address itself; remove local, or let the backend bind 127.0.0.1"))
 			}
 		}
 	}

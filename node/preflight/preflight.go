@@ -26,7 +26,7 @@ import (
 // Check returns an error if a member could not start with cfg on this host. The member has the
 // given mode, and an admission chain of depth links. In addition to [config.Config.Validate], it
 // checks that the member record can hold the settings, that no two listeners need the same port, and that
-// the host can bind member addresses if a route asks for them.
+// the host can bind member addresses if a rule asks for them.
 func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if depth < 1 || depth > pki.MaxDepth {
 		return fmt.Errorf("%w: depth %d is not between 1 and %d", nodeerr.ErrInvalid, depth, pki.MaxDepth)
@@ -34,7 +34,7 @@ func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth), services.CheckMemberAddresses(cfg.Routes, false))
+	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth), services.CheckMemberAddresses(cfg, false))
 }
 
 // CheckEnvironment returns an error if cfg selects a variable of this process that is not valid.

@@ -49,6 +49,9 @@ type Lookup struct {
 
 	// Subjects holds ID prefixes of nodes and tokens. The admission chain must contain one of them.
 	Subjects []uint64
+
+	// Sender is the member record of a server that announces itself with a lookup of admissions. It is not verified.
+	Sender pki.Envelope
 }
 
 // A Version identifies a member record.
@@ -84,6 +87,9 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role, Lost: l.Lost,
 		Diagnose: l.Diagnose,
 	}
+	if len(l.Sender.Payload) > 0 {
+		pb.Sender = Envelope(l.Sender)
+	}
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	pb.Known = lists.Map(l.Known, func(v Version) *gossippb.RecordVersion {
 		return &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence}
@@ -117,6 +123,12 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 		l.Subjects = append(l.Subjects, binary.BigEndian.Uint64(through))
 	default:
 		return l, fmt.Errorf("a node or token ID cannot be %d bytes long", len(through))
+	}
+
+	if pb.GetSender() != nil {
+		if l.Sender, err = ParseEnvelope(pb.GetSender()); err != nil {
+			return l, err
+		}
 	}
 
 	l.Known = lists.Map(pb.GetKnown(), func(v *gossippb.RecordVersion) Version { return Version{v.GetNode(), v.GetSequence()} })

@@ -408,7 +408,8 @@ type Self struct {
 	WaitingSessions []*WaitingSessions `protobuf:"bytes,61,rep,name=waiting_sessions,json=waitingSessions,proto3" json:"waiting_sessions,omitempty"` // Up to 64, the longest wait first.
 	// True if the network holds more samples than a node can store, but each of this node's samples has
 	// another copy, and the running members in its view know of the same loads and deletions.
-	DataReplicated bool `protobuf:"varint,62,opt,name=data_replicated,json=dataReplicated,proto3" json:"data_replicated,omitempty"`
+	DataReplicated bool   `protobuf:"varint,62,opt,name=data_replicated,json=dataReplicated,proto3" json:"data_replicated,omitempty"`
+	MemberAddress  string `protobuf:"bytes,63,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"` // As in Peer.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -868,6 +869,13 @@ func (x *Self) GetDataReplicated() bool {
 		return x.DataReplicated
 	}
 	return false
+}
+
+func (x *Self) GetMemberAddress() string {
+	if x != nil {
+		return x.MemberAddress
+	}
+	return ""
 }
 
 // WaitingSessions are the open calls and tunnels to one service on a connection that has no path
@@ -1353,6 +1361,7 @@ type ProxyRule struct {
 	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The state of a forward's path, for up to 8 providers, with the one at which a call gets
 	// furthest first. Except in the result of CheckService, it is empty unless the forward is failing.
+	// A forward on members:PORT has a check for each member instead, with the failures first.
 	Checks     []*PathCheck `protobuf:"bytes,12,rep,name=checks,proto3" json:"checks,omitempty"`
 	Sources    []string     `protobuf:"bytes,13,rep,name=sources,proto3" json:"sources,omitempty"`                         // The networks that may connect to a forward; empty if any may.
 	SocketMode string       `protobuf:"bytes,14,opt,name=socket_mode,json=socketMode,proto3" json:"socket_mode,omitempty"` // Of a forward's Unix socket, if it is configured.
@@ -1370,8 +1379,8 @@ type ProxyRule struct {
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	MemberAddress bool `protobuf:"varint,22,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"` // A TCP route connects to its backend from the caller's Peer.member_address.
-	// Classifies error: "not_serving", "check_timeout", "connect_timeout" or "not_grpc". It is empty for
-	// any other error.
+	// Classifies error: "not_serving", "check_timeout", "connect_timeout" or "not_grpc". For any other error,
+	// it is "member_port" if a forward on members:PORT has the backend's port, and otherwise empty.
 	Reason        string `protobuf:"bytes,23,opt,name=reason,proto3" json:"reason,omitempty"`
 	HoldMs        int64  `protobuf:"varint,24,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                        // How long the sessions of a TCP route outlast silence; 0 for the default of 70 s.
 	NoHealthCheck bool   `protobuf:"varint,25,opt,name=no_health_check,json=noHealthCheck,proto3" json:"no_health_check,omitempty"` // A route has health_check = false, so its backend is never checked or tested.
@@ -1706,7 +1715,8 @@ func (x *Balancer) GetOthers() uint32 {
 type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
-	// "socket", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
+	// "socket", "address", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the
+	// path works.
 	Cause        string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	ProviderId   string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
 	ProviderName string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
@@ -1715,11 +1725,13 @@ type PathCheck struct {
 	// With the cause "unreachable" or "relay": only new connections fail. The provider has passed the
 	// same test over the connection that the forward already has, which also carries new calls.
 	OpenWorks bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
-	// Refines the cause: "missing_tags" or "split_port" for "no_provider", or "other_services" or "node_limit"
+	// Refines the cause: "collision", "address_in_use", "too_many_members" or "unverified" for "address",
+	// "missing_tags" or "split_port" for "no_provider", or "other_services" or "node_limit"
 	// for "protocol". It is empty otherwise. A check with "node_limit" describes a
 	// request that was recently refused. It follows the checks of the providers, and fails no test.
 	Reason          string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	OfferedProtocol string `protobuf:"bytes,9,opt,name=offered_protocol,json=offeredProtocol,proto3" json:"offered_protocol,omitempty"` // With the cause "protocol", that of the provider.
+	Address         string `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`                                       // For a forward on members:PORT, the address and port that lead to the provider.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1813,6 +1825,13 @@ func (x *PathCheck) GetReason() string {
 func (x *PathCheck) GetOfferedProtocol() string {
 	if x != nil {
 		return x.OfferedProtocol
+	}
+	return ""
+}
+
+func (x *PathCheck) GetAddress() string {
+	if x != nil {
+		return x.Address
 	}
 	return ""
 }
@@ -2796,8 +2815,9 @@ type Peer struct {
 	// "off" if the peer does not replicate, or "unknown". Only a peer that is alive and active has
 	// another value than "unknown". Empty if this node's version does not compare data.
 	DataSync string `protobuf:"bytes,44,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
-	// The loopback address that stands for the peer at the backends of routes with member_address. It is
-	// the same on every node. Do not use it for authorization.
+	// The loopback address that stands for the peer at the backends of routes with member_address, and that
+	// leads to it through a forward on members:PORT. It is the same on every node. Do not use it for
+	// authorization.
 	MemberAddress string   `protobuf:"bytes,45,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"`
 	Release       string   `protobuf:"bytes,46,opt,name=release,proto3" json:"release,omitempty"` // The peer's version of g2g, without a commit. Empty if either node runs one before 0.8.
 	Verdict       *Verdict `protobuf:"bytes,47,opt,name=verdict,proto3" json:"verdict,omitempty"` // Set while the peer is dead.
@@ -10274,7 +10294,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xbe\x10\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xe5\x10\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -10342,7 +10362,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x12data_over_capacity\x18; \x01(\bR\x10dataOverCapacity\x12\x1b\n" +
 	"\tdata_sync\x18< \x01(\tR\bdataSync\x12H\n" +
 	"\x10waiting_sessions\x18= \x03(\v2\x1d.g2g.admin.v1.WaitingSessionsR\x0fwaitingSessions\x12'\n" +
-	"\x0fdata_replicated\x18> \x01(\bR\x0edataReplicatedJ\x04\b\x0e\x10\x0f\"\xb9\x01\n" +
+	"\x0fdata_replicated\x18> \x01(\bR\x0edataReplicated\x12%\n" +
+	"\x0emember_address\x18? \x01(\tR\rmemberAddressJ\x04\b\x0e\x10\x0f\"\xb9\x01\n" +
 	"\x0fWaitingSessions\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10440,7 +10461,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"error_rate\x18\t \x01(\x01R\terrorRate\x121\n" +
 	"\x06errors\x18\n" +
 	" \x03(\v2\x19.g2g.admin.v1.MethodCallsR\x06errors\x12#\n" +
-	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xa1\x02\n" +
+	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xbb\x02\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -10452,7 +10473,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"open_works\x18\a \x01(\bR\topenWorks\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12)\n" +
-	"\x10offered_protocol\x18\t \x01(\tR\x0fofferedProtocol\"T\n" +
+	"\x10offered_protocol\x18\t \x01(\tR\x0fofferedProtocol\x12\x18\n" +
+	"\aaddress\x18\n" +
+	" \x01(\tR\aaddress\"T\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +

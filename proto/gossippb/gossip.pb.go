@@ -4481,7 +4481,9 @@ type LookupRequest struct {
 	Lost bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
 	// With `lost`, asks each node to add a `Diagnosis` to its record of itself, to report finished jobs as
 	// evicted, and to report the servers that it saw join but never run as lost. A node may ignore it.
-	Diagnose      bool `protobuf:"varint,12,opt,name=diagnose,proto3" json:"diagnose,omitempty"`
+	Diagnose bool `protobuf:"varint,12,opt,name=diagnose,proto3" json:"diagnose,omitempty"`
+	// With `admissions`, the signed member record of the originator, which announces itself. A node may ignore it.
+	Sender        *Envelope `protobuf:"bytes,13,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4598,6 +4600,13 @@ func (x *LookupRequest) GetDiagnose() bool {
 		return x.Diagnose
 	}
 	return false
+}
+
+func (x *LookupRequest) GetSender() *Envelope {
+	if x != nil {
+		return x.Sender
+	}
+	return nil
 }
 
 // AdmissionRecord is the body of an answer to g2g.list, if the request asked for admissions. The
@@ -5455,7 +5464,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06missed\x18\x03 \x01(\rR\x06missed\x12\x18\n" +
-	"\aexcused\x18\x04 \x01(\bR\aexcused\"\xe0\x02\n" +
+	"\aexcused\x18\x04 \x01(\bR\aexcused\"\x91\x03\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -5471,7 +5480,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04role\x18\n" +
 	" \x01(\tR\x04role\x12\x12\n" +
 	"\x04lost\x18\v \x01(\bR\x04lost\x12\x1a\n" +
-	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\xb3\x03\n" +
+	"\bdiagnose\x18\f \x01(\bR\bdiagnose\x12/\n" +
+	"\x06sender\x18\r \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\x06sender\"\xb3\x03\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -5680,57 +5690,58 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	57, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
 	1,  // 47: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
 	60, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 49: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 50: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 51: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	62, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
-	4,  // 53: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 54: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 55: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 56: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	33, // 57: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	25, // 58: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	21, // 59: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	21, // 60: g2g.gossip.v1.Gossip.Follow:input_type -> g2g.gossip.v1.ProbeRequest
-	23, // 61: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	27, // 62: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 63: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	53, // 64: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	37, // 65: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	40, // 66: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
-	45, // 67: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	42, // 68: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	47, // 69: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	49, // 70: g2g.gossip.v1.Gossip.Offer:input_type -> g2g.gossip.v1.OfferRequest
-	51, // 71: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 72: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	31, // 73: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
-	5,  // 74: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 75: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 76: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 77: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	35, // 78: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 79: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 80: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	22, // 81: g2g.gossip.v1.Gossip.Follow:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 82: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 83: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 84: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	54, // 85: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	38, // 86: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	41, // 87: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	46, // 88: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	43, // 89: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	48, // 90: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	50, // 91: g2g.gossip.v1.Gossip.Offer:output_type -> g2g.gossip.v1.OfferResponse
-	52, // 92: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 93: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	32, // 94: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
-	74, // [74:95] is the sub-list for method output_type
-	53, // [53:74] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	2,  // 49: g2g.gossip.v1.LookupRequest.sender:type_name -> g2g.gossip.v1.Envelope
+	2,  // 50: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 51: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 52: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	62, // 53: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
+	4,  // 54: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 55: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 56: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 57: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	33, // 58: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	25, // 59: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	21, // 60: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	21, // 61: g2g.gossip.v1.Gossip.Follow:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 62: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 63: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 64: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	53, // 65: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	37, // 66: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	40, // 67: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	45, // 68: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	42, // 69: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	47, // 70: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	49, // 71: g2g.gossip.v1.Gossip.Offer:input_type -> g2g.gossip.v1.OfferRequest
+	51, // 72: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 73: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	31, // 74: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
+	5,  // 75: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 76: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 77: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 78: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	35, // 79: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 80: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 81: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	22, // 82: g2g.gossip.v1.Gossip.Follow:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 83: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 84: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 85: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	54, // 86: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	38, // 87: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	41, // 88: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	46, // 89: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	43, // 90: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	48, // 91: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	50, // 92: g2g.gossip.v1.Gossip.Offer:output_type -> g2g.gossip.v1.OfferResponse
+	52, // 93: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 94: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	32, // 95: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
+	75, // [75:96] is the sub-list for method output_type
+	54, // [54:75] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }

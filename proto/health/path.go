@@ -18,7 +18,8 @@ type Cause string
 
 // The causes. The empty Cause means that the path works.
 const (
-	CauseSocket      Cause = "socket" // the forward's Unix socket was deleted
+	CauseSocket      Cause = "socket"  // the forward's Unix socket was deleted
+	CauseAddress     Cause = "address" // a forward on members:PORT does not serve the provider's address
 	CauseNoProvider  Cause = "no_provider"
 	CauseExcluded    Cause = "excluded" // by the forward's allow list
 	CauseProtocol    Cause = "protocol"
@@ -29,7 +30,9 @@ const (
 )
 
 // Causes lists the causes in the order in which a call meets them.
-var Causes = []Cause{CauseSocket, CauseNoProvider, CauseExcluded, CauseProtocol, CauseUnreachable, CauseRelay, CauseDenied, CauseBackend}
+var Causes = []Cause{
+	CauseSocket, CauseAddress, CauseNoProvider, CauseExcluded, CauseProtocol, CauseUnreachable, CauseRelay, CauseDenied, CauseBackend,
+}
 
 // A Check is the outcome of a call or a test on the path to one provider. See PathCheck in admin.proto.
 type Check struct {
@@ -39,6 +42,9 @@ type Check struct {
 	Name     string    `json:"provider_name"`
 	Message  string    `json:"message"`
 	Advice   string    `json:"advice"` // set by ChecksOf
+
+	// Address is the address and port that lead to the provider, for a forward on members:PORT.
+	Address string `json:"address,omitempty"`
 
 	// OpenWorks means that only new connections fail. The provider passed the test over the forward's open connection.
 	OpenWorks bool `json:"open_works"`
@@ -66,6 +72,10 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 		checks = append(checks, checkOf(self, pb))
 	}
 	for i, c := range checks {
+		if c.Address != "" {
+			checks[i].Advice = c.memberAdvice(self, forward)
+			continue
+		}
 		advice, overridden := c.adviceAmong(self, checks)
 		if !overridden {
 			advice = c.advice(self, forward)
@@ -80,7 +90,7 @@ func checkOf(self string, pb *adminpb.PathCheck) Check {
 	c := Check{
 		Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
 		Name: pb.GetProviderName(), Message: pb.GetMessage(), RolesCommand: pb.GetRolesCommand(), OpenWorks: pb.GetOpenWorks(),
-		Reason: reason.Code(pb.GetReason()), OfferedProtocol: pb.GetOfferedProtocol(),
+		Reason: reason.Code(pb.GetReason()), OfferedProtocol: pb.GetOfferedProtocol(), Address: pb.GetAddress(),
 	}
 
 	// A provider's denial names the caller by its ID, which would fill the line.

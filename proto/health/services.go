@@ -76,6 +76,9 @@ func BackendAdvice(route *adminpb.ProxyRule) string {
 		return "the backend does not answer; check its load and its log, and restart it if it hangs"
 	case is(reason.ConnectTimeout):
 		return "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
+	case is(reason.MemberPort):
+		return "start the backend; if it reports that its address is in use, it binds the wildcard address, which overlaps the " +
+			"forward on members:PORT: make it bind only " + route.GetAddress()
 	}
 	return "start the backend or correct its address"
 }

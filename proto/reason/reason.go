@@ -17,7 +17,8 @@ const (
 	NotServing     Code = "not_serving"
 	CheckTimeout   Code = "check_timeout"
 	ConnectTimeout Code = "connect_timeout"
-	NotGRPC        Code = "not_grpc" // it accepts connections, but closes them or answers in another protocol
+	NotGRPC        Code = "not_grpc"    // it accepts connections, but closes them or answers in another protocol
+	MemberPort     Code = "member_port" // a forward on members:PORT has its port, so it cannot bind the wildcard address
 )
 
 // Why a forward fails, where the cause of its check does not say enough.
@@ -26,6 +27,14 @@ const (
 	OtherServices Code = "other_services" // the clients of its port call only services that it does not carry
 	SplitPort     Code = "split_port"     // it is for reflection or health, and no provider has all other services of its port
 	NodeLimit     Code = "node_limit"     // a recent request was too large or had an unknown encoding; the path may work
+)
+
+// Why the address of a member does not lead to it.
+const (
+	Collision      Code = "collision" // another allowed member has it too
+	AddressInUse   Code = "address_in_use"
+	TooManyMembers Code = "too_many_members"
+	Unverified     Code = "unverified" // the node has yet to ask the network whether there is a collision
 )
 
 // Why a dial or a request fails.

@@ -159,14 +159,14 @@ var stringRules = func() map[string]stringRule {
 	)
 	add(asWord,
 		"Self.name", "Self.network", "Self.network_name", "Self.mode", "Self.disagree", "Self.roles", "Self.may_grant", "Self.roles_state",
-		"Self.release", "Self.data_hash", "Self.data_sync",
+		"Self.release", "Self.data_hash", "Self.data_sync", "Self.member_address",
 		"Peer.name", "Peer.mode", "Peer.state", "Peer.reason", "Peer.group", "Peer.roles", "Peer.data_sync", "Peer.release", "Peer.member_address",
 		"Member.name", "Place.name", "Place.group", "Group.letter", "Leaf.fingerprint", "ChainLink.mode", "ChainLink.token_id", "Tag.origin",
 		"Relay.name", "RelayStatus.use", "RelayStatus.witness_name", "Relaying.members", "DialFailure.reason",
 		"WaitingSessions.name", "WaitingSessions.side", "Offer.protocol", "Offer.health", "ServiceStats.side", "MethodCalls.code",
 		"ProxyRule.protocol", "ProxyRule.allow", "ProxyRule.health", "ProxyRule.pick", "ProxyRule.socket_mode", "ProxyRule.balance", "ProxyRule.reason",
 		"Balancer.pick", "Balancer.overflow_cause", "Balancer.Provider.condition",
-		"PathCheck.cause", "PathCheck.provider_name", "PathCheck.reason", "PathCheck.offered_protocol",
+		"PathCheck.cause", "PathCheck.provider_name", "PathCheck.reason", "PathCheck.offered_protocol", "PathCheck.address",
 		"Finding.kind", "Finding.severity", "Event.kind", "Event.severity", "Event.name", "Event.roles", "Verdict.cause",
 		"Service.origin", "Service.last_name", "Service.told_by",
 	)

@@ -142,16 +142,23 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Picture) 
 }
 
 // reportForwardTest reports the result of the node's test of a forward. As long as one provider works, the
-// failures of the others are only warnings.
+// failures of the others are only warnings, except on members:PORT.
 func (d *doctor) reportForwardTest(f api.ForwardView) {
-	if c, failed := f.Failure(); failed {
-		found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
-		if c.Cause == health.CauseNoProvider { // the service may not be deployed yet
-			found.Level = LevelWarning
+	if _, failed := f.Failure(); failed {
+		failures := f.Checks[:1]
+		if f.ForMembers() {
+			failures = api.Matching(f.Checks, func(c health.Check) bool { return c.Cause != "" })
 		}
-		d.found = append(d.found, found)
+		for _, c := range failures {
+			found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
+			if c.Cause == health.CauseNoProvider { // the service may not be deployed yet
+				found.Level = LevelWarning
+			}
+			d.found = append(d.found, found)
+		}
 		return
 	}
+
 	working := api.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
 	d.ok("forward", "%s available for %s", cli.Count(len(working), "provider"), f.Service)
 	if f.Fallback != "" {

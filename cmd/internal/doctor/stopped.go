@@ -139,7 +139,9 @@ func (d *doctor) checkFree(setting, address string) {
 		return
 	}
 	hint := fmt.Sprintf("set %s to a different address; see g2g help config", setting)
-	if admin.AddressInUse(err) {
+	if admin.AddressInUse(err) && (config.Passage{Address: address}).MemberPort() != "" {
+		hint = "change the server's address and restart it, before you start the node"
+	} else if admin.AddressInUse(err) {
 		hint = "stop the process that is using the port, or choose a different port for " + setting
 	} else if errors.Is(err, syscall.ENOENT) {
 		hint = "create the socket's directory, or " + hint

@@ -333,6 +333,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "VIA", Optional: true, Spare: 1, Cell: viaText},
 		{Title: "VIA-REASON", Optional: true, Wide: true, Cell: func(p api.PeerView) string { return p.ViaReason }},
 		{Title: "ADDRESSES", List: true, Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
+		{Title: "MEMBER-ADDRESS", Wide: true, Cell: func(p api.PeerView) string { return p.MemberAddress }},
 		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
 		{Title: "TAGS", List: true, Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
 		{Title: "DEPTH", Wide: true, Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},

@@ -136,6 +136,7 @@ func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 
 	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p, warnings...), []cli.Field{
 		{Label: "id", Value: s.ID},
+		{Label: "member address", Value: s.MemberAddress},
 		{Label: "network", Value: s.Network},
 		{Label: "network name", Value: s.NetworkName},
 		{Label: "mode", Value: statusMode(s)},

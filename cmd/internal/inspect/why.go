@@ -304,7 +304,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "data", Value: v.DataSync + ": " + v.whyData},
 	})
 
-	fields = slices.Insert(fields, 2, cli.Field{Label: "seen as", Value: v.MemberAddress + " by backends of routes with member_address"})
+	fields = slices.Insert(fields, 2, cli.Field{Label: "member address", Value: v.MemberAddress})
 	if len(v.Roles) > 0 {
 		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
 	}

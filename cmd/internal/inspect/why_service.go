@@ -31,9 +31,9 @@ type whyServiceView struct {
 
 // stepOfCause names the step of a call at which each cause stops it.
 var stepOfCause = map[health.Cause]string{
-	health.CauseNoProvider: "finding a provider", health.CauseExcluded: "this node's allow list", health.CauseProtocol: "protocol",
-	health.CauseUnreachable: "connection", health.CauseRelay: "relay", health.CauseDenied: "provider's allow list",
-	health.CauseBackend: "backend",
+	health.CauseAddress: "address", health.CauseNoProvider: "finding a provider", health.CauseExcluded: "this node's allow list",
+	health.CauseProtocol: "protocol", health.CauseUnreachable: "connection", health.CauseRelay: "relay",
+	health.CauseDenied: "provider's allow list", health.CauseBackend: "backend",
 }
 
 // isCapitalizedService reports whether text has capitals and is the exact name of a service that the node knows. That service
@@ -108,7 +108,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		case unnamed && meantPeer && check.Cause == health.CauseNoProvider:
 			return noPeer
 		case failed:
-			failures = append(failures, unhealthy(f.Service+": "+check.String(), check.Advice))
+			failures = append(failures, unhealthy(f.Service+": "+f.FailureText(), check.Advice))
 		case f.Listen == "":
 			failures = append(failures, unhealthy("this node has no forward for "+f.Service, fmt.Sprintf(
 				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",
@@ -236,6 +236,9 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 		atPort := c.Cause == health.CauseProtocol && c.Provider == ""
 		if !api.IsWildcard(f.Service) && !atPort {
 			add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
+		}
+		if c.Address != "" {
+			add("  address", c.Address)
 		}
 
 		switch {

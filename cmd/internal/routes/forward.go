@@ -45,6 +45,10 @@ To use only providers with certain tags, write 'postgres?zone=eu'.
 An HTTP proxy for the service '*' reaches every TCP service. Proxy rules for single services can share
 its address, and their lists and tags then apply instead of those of '*'.
 
+For clustered software, --listen members:PORT listens on the member address of each member in --allow,
+and each address leads only to that member. "g2g peers -o wide" shows the addresses, which are the same
+on every machine. It requires --protocol tcp. With --local, it also listens on this node's own address.
+
 Any user on this host can connect to a loopback port, and only the node's user to a Unix socket.
 Any other address requires --source.
 
@@ -58,9 +62,10 @@ exits with status 2, and prints a command that changes only the forward at --lis
 one at --listen, passing --local, or changing a rule of an HTTP proxy, deletes no other forward.` + ruleAddHelp,
 		Example: `  g2g forward add etcd-prod --protocol grpc-app --listen 127.0.0.1:12379 --allow role:etcd
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache --local
+  g2g forward add etcd-peer --protocol tcp --listen members:2380 --allow role:db --local
   g2g forward add '*' --protocol http-proxy --listen 127.0.0.1:1055 --allow role:web`,
 	}
-	c.Flags().String("listen", "", "address to listen on, as IP:PORT or unix:PATH")
+	c.Flags().String("listen", "", "address to listen on, as IP:PORT, members:PORT or unix:PATH")
 	return ruleAddCommand(a, c, config.Forward, reportForwards)
 }
 
@@ -89,6 +94,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	checkCtx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 
+	var tested []api.ForwardView
 	for _, rule := range added {
 		if _, err := node.PictureServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
 			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
@@ -96,7 +102,8 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		}
 		// The node remembers a failed test, so the snapshot below has the result. A node that is in no network
 		// cannot test, which is not worth an error.
-		_, _ = node.CheckService(checkCtx, rule.Service)
+		result, _ := node.CheckService(checkCtx, rule.Service)
+		tested = append(tested, result.Self.Forwards...)
 	}
 
 	p, err := node.Picture(ctx)
@@ -116,7 +123,9 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 			a.Hint("%s", hidden.ForwardAdvice())
 		}
 
-		if c, failed := f.Failure(); failed {
+		if f.ForMembers() {
+			warnOfMembers(a, f, tested)
+		} else if c, failed := f.Failure(); failed {
 			a.Warn("the forward for %s does not work yet: %s", f.Service, c)
 			a.Hint("%s", c.Advice)
 		} else if f.Providers == 0 && !api.IsWildcard(f.Service) {
@@ -133,6 +142,18 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 
 	warnOfSplitPorts(checkCtx, a, node, p.Self.Forwards, forwards)
 	return forwardListing(ctx, node).Write(a.Out, format, forwards)
+}
+
+// warnOfMembers warns if a forward on members:PORT does not lead to all members. The node does not remember such a test, so
+// this takes the result from the tested forwards.
+func warnOfMembers(a *cli.App, f api.ForwardView, tested []api.ForwardView) {
+	if i := slices.IndexFunc(tested, func(t api.ForwardView) bool { return t.Listen == f.Listen }); i >= 0 {
+		f = tested[i]
+	}
+	if c, failed := f.Failure(); failed {
+		a.Warn("the forward for %s does not reach every member yet: %s", f.Service, f.FailureText())
+		a.Hint("%s", c.Advice)
+	}
 }
 
 // warnOfSplitPorts warns of each earlier forward for reflection or health that has no provider, because it shares its
@@ -204,8 +225,8 @@ func providersCell(f api.ForwardView) string {
 
 // lastError says why a forward is failing, if it is. on is the inspected member, if any.
 func lastError(f api.ForwardView, on *api.Member) string {
-	if c, failed := f.Failure(); failed {
-		return c.String()
+	if _, failed := f.Failure(); failed {
+		return f.FailureText()
 	}
 	if f.MostlyErrors {
 		return api.Errors + ": most recent calls ended with an error; run g2g why --service " + cli.ShellWord(f.Service) + on.Flags()

@@ -120,7 +120,7 @@ func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
 	if err == nil {
 		err = errors.Join(
 			services.CheckLists(opt.Allow),
-			services.CheckMemberAddresses(cfg.Routes, opt.customDial),
+			services.CheckMemberAddresses(cfg, opt.customDial),
 			sockfile.CheckBackends(dir, cfg.Routes...),
 		)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
@@ -123,6 +124,7 @@ func (n *Instance) startMember(
 	n.Life.MarkEntered()
 
 	n.Loop.Go(n.Evictor.WatchListed)
+	n.Loop.Go(n.Services.WatchMembers)
 	n.Loop.Go(n.warnUnlessMonitored)
 	if chain.Mode() == pki.Server {
 		n.Loop.Go(n.Replicator.Fetch)
@@ -168,7 +170,7 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 		return
 	}
 
-	handler := gossipHandler{n.Loop, n.Self, n.Dialer, n.Enroller}
+	handler := gossipHandler{n.Loop, n.Self, n.Dialer, n.Enroller, n.Services}
 	gate := transport.NewGate(transport.GateConfig{Known: n.Self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
 	registerConfig := transport.ServerConfig{
 		Source: n.Self, Registry: m.Registry, Log: n.Log, MaxConnectionAge: cfg.Leaf.Life / 6,
@@ -211,6 +213,7 @@ type gossipHandler struct {
 	self     *membership.Self
 	dialer   *dialer.Dialer
 	enroller *enroll.Enroller
+	services *services.Services
 }
 
 func (h gossipHandler) Receive(ctx context.Context, from pki.ID, req gossip.Message) (gossip.Message, error) {
@@ -233,6 +236,7 @@ func (h gossipHandler) Timed(from pki.ID, rtts []time.Duration) {
 func (h gossipHandler) accepted(chain pki.Chain) {
 	h.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Accepted(now, chain) })
 	h.self.NoteCaller(chain)
+	h.services.NoteMember(chain)
 }
 
 // evicted records a call from a node that has lost its membership. It ignores a chain that does not verify.

@@ -46,7 +46,7 @@ func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.
 		next.Validate(),
 		services.CheckListsKept(n.Settings(), &next),
 		services.CheckRoutes(next.Routes, n.Services.Own()),
-		services.CheckMemberAddresses(next.Routes, n.opt.customDial),
+		services.CheckMemberAddresses(next, n.opt.customDial),
 		sockfile.CheckBackends(n.Dir.Path(), next.Routes...),
 	)
 	if err != nil {
@@ -84,6 +84,7 @@ func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.
 	n.Evictor.ListsChanged()
 	n.Services.SetMemory(next.Proxy)
 	forwardChange.Commit(next.Stop.Timeout)
+	n.Services.ForwardsChanged()
 
 	if m := n.Self.Member(); m != nil && m.Listening() {
 		n.Services.Routes.Apply(next.Routes, next.Stop.Timeout)

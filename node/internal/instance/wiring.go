@@ -56,7 +56,8 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 	n.Queries, err = queries.New(queries.Config{
 		Dir: n.Dir, Started: n.started, Loop: n.Loop, Life: n.Life, Self: n.Self, Log: n.Log, Settings: settings,
 		Events: n.Events, Tags: n.Tags, Random: opt.Random, NewRand: opt.newRand,
-		Examine: func(ctx context.Context) (lookup.Examination, error) { return n.Inspection.Examine(ctx) },
+		Examine:    func(ctx context.Context) (lookup.Examination, error) { return n.Inspection.Examine(ctx) },
+		NoteMember: func(chain pki.Chain) { n.Services.NoteMember(chain) },
 	})
 	if err != nil {
 		return err
@@ -106,7 +107,7 @@ func (n *Instance) newServices(registered *transport.Collector) *services.Servic
 		Advertise: n.advertise, ListsChanged: func() { n.Evictor.ListsChanged() },
 		Maintain: n.Queries.Maintain, Widen: n.Queries.Widen, Replace: n.Queries.Replace, Partial: n.Queries.Partial,
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.Queries.ResolveServer, ResolveAmong: n.Queries.ResolveAmong,
-		AddressesOf: n.Queries.AddressesOf, Handover: opt.inherited.Sockets,
+		AddressesOf: n.Queries.AddressesOf, Census: n.Queries.Census, Handover: opt.inherited.Sockets,
 	})
 }
 

@@ -1,5 +1,5 @@
-// Package memberaddr gives each member a loopback address, from which a route connects to its backend on that member's
-// behalf. A backend that counts failures per address then distinguishes the callers.
+// Package memberaddr gives each member a loopback address. A route connects from it to its backend on that member's behalf,
+// so that the backend can distinguish its callers. A forward on members:PORT listens on it, and leads to that member.
 //
 // Nothing must authenticate a member by its address: a member can choose a key whose address collides with another's,
 // and any local process can bind any of them.
@@ -12,7 +12,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 
+	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -42,6 +44,16 @@ func Dialer(source netip.Addr) func(ctx context.Context, address string) (net.Co
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		return d.DialContext(ctx, "tcp4", address)
 	}
+}
+
+// Reserve opens a port at [ForChecks]. That fails if a server has bound the wildcard address, and keeps one from doing so.
+func Reserve(port string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
+	l, err := listen("tcp", net.JoinHostPort(ForChecks.String(), port))
+	if errno.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("a server binds the wildcard address at port %s, or another node on this host listens on members:%[1]s; "+
+			"make the server bind only 127.0.0.1 or this node's member address: %w", port, err)
+	}
+	return l, err
 }
 
 // CheckHost returns an error if this host cannot bind the addresses. By default, macOS and the BSDs have only 127.0.0.1.

@@ -45,7 +45,7 @@ func (c Choice) Offering(yield func(gossip.Place, Reasons) bool) {
 
 // Serving is like Offering, but leaves out the members with a reason in [NotServing], and is usually much faster.
 func (c Choice) Serving(yield func(gossip.Place, Reasons) bool) {
-	if c.Selector.Service == AnyService { // no selector describes it
+	if c.Selector.Service == AnyService || c.Unadvertised { // no selector describes them
 		c.Offering(func(p gossip.Place, reasons Reasons) bool { return reasons.Has(NotServing) || yield(p, reasons) })
 		return
 	}

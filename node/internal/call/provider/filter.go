@@ -60,6 +60,10 @@ type Filter struct {
 	Allow    allow.List
 	Peer     pki.ID // if set, the only provider
 
+	// Unadvertised makes Peer a healthy provider over TCP, whatever its member record says. As with a direct connection,
+	// a new route or a backend that has just started then works at once.
+	Unadvertised bool
+
 	// Siblings are the other services on a forward's port, if this one is reflection or health. Many
 	// servers provide those, but each describes only itself, so only a provider of every sibling is asked.
 	Siblings []Filter
@@ -161,7 +165,10 @@ func (f Filter) checkOffer(o view.Offer) (reasons Reasons) {
 
 // Offer returns p's offer of the service, or the zero offer. For [AnyService], that is the first one that can take calls.
 func (f Filter) Offer(p gossip.Place) view.Offer {
-	if f.Selector.Service == AnyService {
+	switch {
+	case f.Unadvertised && p.ID == f.Peer:
+		return view.Offer{Name: f.Selector.Service, Flags: view.OfferTCP}
+	case f.Selector.Service == AnyService:
 		return lists.Find(p.Offers, func(o view.Offer) bool { return f.checkOffer(o) == 0 })
 	}
 	return OfferOf(p, f.Selector.Service)

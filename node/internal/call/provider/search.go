@@ -30,6 +30,9 @@ func Searches(service pki.Selector, list config.AllowList) (searches []Search) {
 
 // Searches returns what to look for in a network larger than the view.
 func (f Filter) Searches() (searches []Search) {
+	if f.Unadvertised {
+		return []Search{{Peer: f.Peer}}
+	}
 	if len(f.Siblings) == 0 {
 		return Searches(f.Selector, f.list)
 	}

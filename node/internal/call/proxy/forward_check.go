@@ -21,6 +21,9 @@ func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Chec
 			if failure := e.port.failure(); failure != nil {
 				return *failure
 			}
+			if e.port.members != nil {
+				return e.port.members.check(ctx, e.forward)
+			}
 			return up.Check(ctx)
 		}
 	}

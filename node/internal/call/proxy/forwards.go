@@ -128,12 +128,23 @@ func NewForwards(c ForwardsConfig) *Forwards {
 // PortKey identifies the port of a rule across reloads and restarts. Each rule with port 0 has its own.
 func PortKey(rule config.Passage) string { return handover.Key(rule.Address, rule.Service) }
 
-// listen returns the inherited listener of a rule, or binds its address.
-func (f *Forwards) listen(rule config.Passage) (net.Listener, error) {
-	if l := f.config.Handover.TakeListener(PortKey(rule)); l != nil {
-		return l, nil
+// open takes the inherited listener of a rule, or binds its address.
+func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
+	p := &port{key: PortKey(rule), gate: newGate(f.config.Log.With("listen", rule.Address))}
+	if p.listener = f.config.Handover.TakeListener(p.key); p.listener == nil {
+		if p.listener, err = f.config.Listen("tcp", rule.Address); err != nil {
+			return nil, err
+		}
 	}
-	return f.config.Listen("tcp", rule.Address)
+	if rule.MemberPort() != "" {
+		p.members = newMemberPorts(p.key, p.listener, f.config)
+		p.listener = p.members.listeners
+	}
+
+	p.socket = handoff.New(p.listener)
+	p.address = addrPortOf(p.listener.Addr())
+	p.file, _ = p.listener.(socketFile)
+	return p, nil
 }
 
 // A Change is a new set of forwards whose ports are bound. Call Commit or Cancel.
@@ -157,17 +168,13 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 	for _, rule := range rules {
 		key := PortKey(rule)
 		if len(available[key]) == 0 {
-			l, err := f.listen(rule)
+			p, err := f.open(rule)
 			if err != nil {
 				c.Cancel()
 				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
 			}
-			file, _ := l.(socketFile)
-			available[key] = []*port{{
-				key: key, listener: l, socket: handoff.New(l), address: addrPortOf(l.Addr()), file: file,
-				gate: newGate(f.config.Log.With("listen", rule.Address)),
-			}}
-			c.opened = append(c.opened, available[key][0])
+			available[key] = []*port{p}
+			c.opened = append(c.opened, p)
 		}
 
 		c.ports = append(c.ports, available[key][0])
@@ -265,7 +272,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 			return kept
 		}
 	}
-	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.socket.Addr().String())
+	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.boundAddress(rule))
 	return f.newForward(rule)
 }
 
@@ -325,15 +332,14 @@ func (f *Forwards) retire(p *port, grace time.Duration) {
 func (f *Forwards) Status() (list []ForwardStatus) {
 	for _, e := range *f.entries.Load() {
 		up := e.upstreams.Current()
-		bound := e.port.socket.Addr().String()
-		mayBeWildcard := up.Sources != "" && e.port.key == up.Address
-		if up.Socket() != "" || mayBeWildcard { // the system reports every wildcard as [::]
-			bound = up.Address
+		failure := cmp.Or(e.port.failure(), up.Failure())
+		if e.port.members != nil {
+			failure = e.port.members.failures()
 		}
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
-			Passage: up.Passage, Bound: bound, Providers: len(up.Providers().Usable()), Running: e.rule.Running(),
-			Failure: cmp.Or(e.port.failure(), up.Failure()), Fallback: up.Fallback(),
+			Passage: up.Passage, Bound: e.port.boundAddress(up.Passage), Providers: len(up.Providers().Usable()), Running: e.rule.Running(),
+			Failure: failure, Fallback: up.Fallback(),
 			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})
 	}

@@ -66,7 +66,9 @@ func (r *Routes) loopOf(rt *route) error {
 		return nil
 	}
 	for _, e := range *forwards.entries.Load() {
-		if up := e.upstreams.Current(); provider.IncludesSelf(up.Passage) && to.is(up.Socket(), e.port.address) {
+		up := e.upstreams.Current()
+		atMemberAddress := e.port.members != nil && to.address.Port() == e.port.members.port && e.port.members.listeners.has(to.address.Addr())
+		if provider.IncludesSelf(up.Passage) && (atMemberAddress || to.is(up.Socket(), e.port.address)) {
 			return errLoop
 		}
 	}

@@ -40,6 +40,16 @@ type port struct {
 	gate     *gate
 	file     socketFile // nil for a TCP port
 	usage    portUsage
+	members  *memberPorts // nil unless the address is members:PORT
+}
+
+// boundAddress returns the address on which the port of a rule listens, as a user would write it.
+func (p *port) boundAddress(rule config.Passage) string {
+	mayBeWildcard := rule.Sources != "" && p.key == rule.Address // the system reports every wildcard as [::]
+	if rule.Socket() != "" || p.members != nil || mayBeWildcard {
+		return rule.Address
+	}
+	return p.socket.Addr().String()
 }
 
 // A mode is how a port serves its clients. Changing it replaces the server, which drains them.

@@ -45,6 +45,7 @@ type tunnelServer struct {
 	portKey string
 	table   *forwardTable
 	gate    *gate
+	members *memberPorts // nil unless the address is members:PORT
 	config  ForwardsConfig
 	ctx     context.Context //nolint:containedctx // ends all tunnels
 	stop    context.CancelFunc
@@ -53,7 +54,7 @@ type tunnelServer struct {
 }
 
 func newTunnelServer(p *port, c ForwardsConfig) *tunnelServer {
-	s := &tunnelServer{portKey: p.key, table: p.table, gate: p.gate, config: c}
+	s := &tunnelServer{portKey: p.key, table: p.table, gate: p.gate, members: p.members, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -119,11 +120,19 @@ func (s *tunnelServer) tunnel(f *forward, client *socket) error {
 	return f.track(s.ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
 		defer context.AfterFunc(ctx, client.close)()
 		client.call.SetPausable(client.restarting != nil) // until it opens, the next program could open it instead
-		if err := f.carry(ctx, client, nil); err != nil || !client.paused {
+		if err := s.carry(ctx, f, client); err != nil || !client.paused {
 			return err
 		}
 		return client.handOverClient(s.config.Handover, pausedEnd{Service: f.service, Address: s.portKey})
 	})
+}
+
+// carry is [forward.carry] for a client of the server.
+func (s *tunnelServer) carry(ctx context.Context, f *forward, client *socket) error {
+	if s.members != nil {
+		return s.members.carry(ctx, f, client)
+	}
+	return f.carry(ctx, client, nil)
 }
 
 // track runs a tunnel as one call of the forward's rule, unless the rule refuses it. It sets s.call, and cancels the

@@ -189,7 +189,9 @@ func (s *socket) handOverClient(set *handover.Set, end pausedEnd) error {
 func (f *Forwards) HandOverPorts() {
 	var kept []*port
 	for _, e := range *f.entries.Load() {
-		if !slices.Contains(kept, e.port) && e.port.failure() == nil {
+		if e.port.members != nil {
+			e.port.members.handOver(f.config.Handover)
+		} else if !slices.Contains(kept, e.port) && e.port.failure() == nil {
 			f.config.Handover.KeepListener(e.port.key, e.port.listener)
 			kept = append(kept, e.port)
 		}

@@ -105,7 +105,7 @@ func (a *Attempt) Explain(ctx context.Context, err error) health.Check {
 		return health.Check{}
 	}
 
-	cause := causeOf(&a.Attempt, err)
+	cause := a.up.causeOf(&a.Attempt, err)
 	if cause == "" || a.up.only.Conn != nil {
 		return health.Check{Cause: cause}
 	}

@@ -3,6 +3,8 @@ package upstream
 import (
 	"sync"
 	"time"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // maxCachedServices limits the balancers that a rule for every service keeps between requests, because clients choose the
@@ -15,6 +17,17 @@ func (u *Upstream) ForService(service string) (narrowed *Upstream, release func(
 	return u.services.acquire(service, func() *Upstream { return u.Narrow(service, Member{}) })
 }
 
+// ForMember is like ForService for the service of u at one member. Unlike a [SharedConn], its connection carries no other
+// service, so a route can hold its sessions.
+func (u *Upstream) ForMember(id pki.ID) (narrowed *Upstream, release func(keep bool)) {
+	return u.services.acquire(id.String(), func() *Upstream {
+		member := u.Narrow(u.Name(), Member{})
+		member.filter.Peer = id
+		member.filter.Unadvertised = true
+		return member
+	})
+}
+
 // Borrow lets a test of u use the open connection that a proxy's rule on the same port has for u's service, if any.
 func (u *Upstream) Borrow(from *Upstream) {
 	if cached := from.services.lookup(u.Name()); cached != nil && cached.Address == u.Address {
@@ -22,7 +35,8 @@ func (u *Upstream) Borrow(from *Upstream) {
 	}
 }
 
-// A serviceCache holds an upstream for each service that clients have reached through a rule for every service.
+// A serviceCache holds an upstream for each service that clients have reached through a rule for every service, or
+// for each member that they have reached through a forward on members:PORT.
 type serviceCache struct {
 	mu      sync.Mutex
 	entries map[string]*cachedService

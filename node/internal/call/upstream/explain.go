@@ -100,6 +100,9 @@ func explainAbsence(p gossip.Place, e *view.Entry) health.Check {
 
 // explainNone returns the check for a forward that has no provider among the peers.
 func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
+	if u.filter.Unadvertised {
+		return u.explainMember(peers)
+	}
 	if own, ok := u.unusedOwnRoute(); ok {
 		return checkOf(own, health.CauseNoProvider, "only this node provides the service, and the forward does not use its own route")
 	}
@@ -118,6 +121,16 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 	return c
 }
 
+// explainMember is explainNone for the result of [Upstream.ForMember].
+func (u *Upstream) explainMember(peers []gossip.Place) health.Check {
+	if i := slices.IndexFunc(peers, func(p gossip.Place) bool { return p.ID == u.filter.Peer }); i >= 0 {
+		c := checkOf(peers[i], health.CauseNoProvider, "it lacks the tags "+u.tags())
+		c.Reason = reason.MissingTags
+		return c
+	}
+	return checkOf(gossip.Place{ID: u.filter.Peer}, health.CauseUnreachable, "the node is not running, or cannot be found")
+}
+
 // explainSplit says why a forward for reflection or health has no provider if its port leads to several servers.
 func (u *Upstream) explainSplit() string {
 	services := lists.Map(u.Providers().Siblings, func(f provider.Filter) string { return f.Selector.Service })
@@ -128,6 +141,9 @@ func (u *Upstream) explainSplit() string {
 // provider at which a call gets furthest.
 func (u *Upstream) hint() string {
 	providers := u.Providers()
+	if u.filter.Unadvertised {
+		return " (member " + u.filter.Peer.Short() + ")"
+	}
 	if len(providers.Usable()) > 0 {
 		return ""
 	}

@@ -29,7 +29,7 @@ const (
 func (u *Upstream) Failure() *[]health.Check { return u.failure.Load() }
 
 // causeOf returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
-func causeOf(a *attempt.Attempt, err error) health.Cause {
+func (u *Upstream) causeOf(a *attempt.Attempt, err error) health.Cause {
 	refused, _ := refusal.Of(err)
 	switch code, unsent := status.Code(err), a.Unsent(); {
 	case refused != refusal.None, code == codes.Unavailable && !a.Heard():
@@ -41,6 +41,8 @@ func causeOf(a *attempt.Attempt, err error) health.Cause {
 		return health.CauseUnreachable
 	case unsent && code == codes.Unavailable:
 		return health.CauseBackend
+	case code == codes.Unimplemented && u.filter.Unadvertised:
+		return health.CauseNoProvider
 	}
 	return ""
 }
@@ -57,6 +59,9 @@ func checkOf(p gossip.Place, cause health.Cause, message string) health.Check {
 
 // failedAt describes the failure of a call or a test at a provider.
 func (u *Upstream) failedAt(p gossip.Place, cause health.Cause, err error) health.Check {
+	if cause == health.CauseNoProvider {
+		return checkOf(p, cause, "it has no TCP route named "+u.Name())
+	}
 	c := checkOf(p, cause, libtext.DialError(err))
 	if role := inflight.RequiredRole(err); role != "" && cause == health.CauseDenied {
 		c.RolesCommand = u.config.RolesCommand(pki.Chain{}, role)
@@ -66,7 +71,7 @@ func (u *Upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 
 // noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
 func (u *Upstream) noteCall(a *attempt.Attempt, err error) health.Cause {
-	cause := causeOf(a, err)
+	cause := u.causeOf(a, err)
 	if cause == "" {
 		return cause
 	}
@@ -92,7 +97,7 @@ func (u *Upstream) failures(a *attempt.Attempt, err error, known []gossip.Peer) 
 	usable, checks := u.survey(known)
 	for _, p := range usable {
 		if !a.Handed() || a.Peer() == p.ID {
-			checks = append(checks, u.failedAt(p, causeOf(a, err), err))
+			checks = append(checks, u.failedAt(p, u.causeOf(a, err), err))
 		}
 	}
 	return checks

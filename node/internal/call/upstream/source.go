@@ -114,7 +114,7 @@ func (s *Source) Providers() balancer.Providers {
 func (s *Source) Caller() patience.Caller { return s.caller }
 
 // balances reports whether the connection can have several providers.
-func (s *Source) balances() bool { return len(s.searches) > 0 }
+func (s *Source) balances() bool { return len(s.searches) > 0 && s.filter.Peer.IsZero() }
 
 // Track implements [balancer.Source].
 func (s *Source) Track(report func() balance.Report) (untrack func()) {

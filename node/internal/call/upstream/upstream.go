@@ -55,7 +55,7 @@ type Upstream struct {
 	named  bool   // see Dial
 	only   Member // if it has a connection, that replaces the load-balanced one
 
-	services serviceCache // of a proxy's rule for every service
+	services serviceCache // see ForService and ForMember
 
 	users    atomic.Int64    // counted by its holders; the result of ForService can have several
 	replaced *atomic.Bool    // shared with the upstreams that are narrowed from this one

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/base/sharing"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 )
 
@@ -104,8 +105,11 @@ func CheckBackends(dir string, routes ...config.Passage) error {
 }
 
 // ListenForward opens the address of a forward. It calls listen for a TCP address, and opens a Unix socket
-// itself. Such a socket gets mode 0600, and replaces a stale socket but no other file.
+// itself. Such a socket gets mode 0600, and replaces a stale socket but no other file. For members:PORT, it only reserves the port.
 func ListenForward(address string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
+	if port := (config.Passage{Address: address}).MemberPort(); port != "" {
+		return memberaddr.Reserve(port, listen)
+	}
 	path := config.Passage{Address: address}.Socket()
 	if path == "" {
 		return listen("tcp", address)

@@ -127,6 +127,13 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 	}
 }
 
+// Expect makes the next lookup of a member's ID try its record, even if a search has just failed.
+func (f *Finder) Expect(c *view.Contact) {
+	l := wire.Lookup{Peer: c.ID.String()}
+	f.remembered.put(l.Peer, c)
+	f.clearFailure(l)
+}
+
 // clearFailure discards the cached failure of a search for a member that has since responded. The failure would
 // otherwise apply again as soon as other lookups displace the member.
 func (f *Finder) clearFailure(l wire.Lookup) {

@@ -145,11 +145,31 @@ func (q *Queries) Survey(ctx context.Context) (survey lookup.Survey, err error) 
 
 // Admissions collects admission records from the whole network, within half of the context's time.
 // A failure is reported in the result's Gap, because the local records may be enough.
-func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64) (found lookup.Admissions) {
+func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64) lookup.Admissions {
 	ctx, cancel := lifecycle.WithinHalf(ctx)
 	defer cancel()
+	return q.admissions(ctx, wire.Lookup{Peer: peer, Subjects: subjects})
+}
+
+// Census is like Admissions for all members. A server also announces itself, because the members beyond its view would not
+// hear of it otherwise.
+func (q *Queries) Census(ctx context.Context) lookup.Admissions {
+	var l wire.Lookup
+	if own := q.Self.Contact(); own.Mode == pki.Server {
+		l.Sender = own.Sealed
+	}
+	return q.admissions(ctx, l)
+}
+
+// announced passes on the member record of a server that takes a census.
+func (q *Queries) announced(c *view.Contact) {
+	q.finder.Expect(c)
+	q.NoteMember(c.Chain)
+}
+
+func (q *Queries) admissions(ctx context.Context, l wire.Lookup) (found lookup.Admissions) {
 	err := q.asMember(ctx, lookupPatience, func(ctx context.Context) (_ int, _ []fanout.Member, err error) {
-		found, err = q.finder.Admissions(ctx, peer, subjects)
+		found, err = q.finder.Admissions(ctx, l)
 		return found.Reached, found.Missed, err
 	})
 	if err != nil {

@@ -51,6 +51,9 @@ type Config struct {
 	Random   io.Reader
 	NewRand  func() (*rand.Rand, error)
 	Examine  func(context.Context) (lookup.Examination, error) // see lookup.Directory
+
+	// NoteMember is called with the verified chain of a server that takes a census. It must not block.
+	NoteMember func(pki.Chain)
 }
 
 // Queries connects the query engine to a node. It implements [engine.Carrier], [engine.Overlay] and
@@ -88,6 +91,7 @@ func New(cfg Config) (*Queries, error) {
 	})
 	directory.RolesOf = q.Self.RolesOf
 	directory.Examine = q.Examine
+	directory.Announced = q.announced
 	directory.Restored = !q.Dir.RestoredAt().IsZero()
 	q.Engine = engine.New(engine.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,

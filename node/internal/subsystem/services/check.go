@@ -47,6 +47,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		forwards = []report.Rule{{Passage: temporary}}
 	}
 
+	if slices.ContainsFunc(forwards, func(f report.Rule) bool { return forMembers(f.Passage) }) {
+		s.refreshMembers(ctx)
+	}
+
 	var tests sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentChecks)
 	start := func(test func()) {
@@ -60,7 +64,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	for i, r := range routes {
 		start(func() {
 			if tested, ok := s.Routes.Check(ctx, r.Service); ok {
-				routes[i] = routeOf(tested)
+				routes[i] = s.routeOf(tested)
 			}
 		})
 	}
@@ -114,7 +118,7 @@ func (s *Services) offeredProtocol(ctx context.Context, selector string) string 
 
 // ConfirmBackends returns the routes for a readiness probe; see [proxy.Routes.Confirm].
 func (s *Services) ConfirmBackends(ctx context.Context) []report.Rule {
-	return lists.Map(s.Routes.Confirm(ctx), routeOf)
+	return lists.Map(s.Routes.Confirm(ctx), s.routeOf)
 }
 
 // RolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a

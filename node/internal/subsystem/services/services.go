@@ -31,6 +31,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -91,6 +92,9 @@ type Config struct {
 
 	// Partial reports whether Maintain has found the network to be larger than the view. It must not block.
 	Partial func() bool
+
+	// Census collects the admissions of the whole network, and makes this node known to every member.
+	Census func(context.Context) lookup.Admissions
 }
 
 // Services holds what a node provides to members and calls on behalf of local programs.
@@ -102,6 +106,8 @@ type Services struct {
 	Probes   map[string]*readiness.Probe // of the registered services that a health server can withdraw; set by EndSetup
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
+
+	members *memberWatch
 
 	balancers sync.Map     // a set of *tracked
 	memory    atomic.Int64 // for calls; see SetMemory
@@ -131,6 +137,7 @@ func New(cfg Config) *Services {
 	s.listeners = map[string]*proxy.Listener{}
 	s.watches = map[watchKey]*watch{}
 	s.unhealthy = healthFlags{}
+	s.members = newMemberWatch(s)
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 
 	if err := flowctl.Check(); err != nil {
@@ -232,6 +239,7 @@ func (s *Services) OpenForwards(start func() error) error {
 		return err
 	}
 	change.Commit(0)
+	s.ForwardsChanged()
 	s.Forwards.InheritClients()
 	return nil
 }

@@ -53,19 +53,35 @@ func (s *Services) findListener(ctx context.Context, address string) (listening.
 	return listening.Unknown, netip.AddrPort{}
 }
 
-// CheckMemberAddresses returns an error if a route asks for member addresses, and the node cannot connect from them.
+// CheckMemberAddresses returns an error if a rule asks for member addresses, and the node cannot use them.
 // customDial says whether the program has set Options.Dial, which takes no source address and must not be bypassed.
-func CheckMemberAddresses(routes []config.Passage, customDial bool) error {
-	i := slices.IndexFunc(routes, func(r config.Passage) bool { return r.MemberAddress })
+func CheckMemberAddresses(cfg config.Config, customDial bool) error {
+	if i := slices.IndexFunc(cfg.Forwards, forMembers); i >= 0 {
+		if err := memberaddr.CheckHost(); err != nil {
+			return fmt.Errorf("forward %q: cannot listen on %s, because %w", cfg.Forwards[i].Service, cfg.Forwards[i].Address, err)
+		}
+	}
+
+	i := slices.IndexFunc(cfg.Routes, func(r config.Passage) bool { return r.MemberAddress })
 	if i < 0 {
 		return nil
 	}
-
 	if customDial {
-		return fmt.Errorf("route %q: member_address cannot be combined with Options.Dial", routes[i].Service)
+		return fmt.Errorf("route %q: member_address cannot be combined with Options.Dial", cfg.Routes[i].Service)
 	}
 	if err := memberaddr.CheckHost(); err != nil {
-		return fmt.Errorf("route %q: remove member_address, because %w", routes[i].Service, err)
+		return fmt.Errorf("route %q: remove member_address, because %w", cfg.Routes[i].Service, err)
 	}
 	return nil
+}
+
+// forMembers reports whether a forward listens on members:PORT.
+func forMembers(forward config.Passage) bool { return forward.MemberPort() != "" }
+
+// sharesMemberPort reports whether a route's backend is on this host, and has the port of a forward on members:PORT.
+func (s *Services) sharesMemberPort(route config.Passage) bool {
+	host, port, _ := net.SplitHostPort(route.Address)
+	ip, _ := netip.ParseAddr(host)
+	hasPort := func(forward config.Passage) bool { return forward.MemberPort() == port }
+	return (ip.IsLoopback() || host == "localhost") && slices.ContainsFunc(s.Settings().Forwards, hasPort)
 }

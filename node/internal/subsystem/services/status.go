@@ -6,6 +6,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.
@@ -13,7 +14,7 @@ func (s *Services) Describe(p *report.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	p.Unlisted = Unlisted(s.Settings())
 	for _, r := range s.Routes.Status() {
-		p.Routes = append(p.Routes, routeOf(r))
+		p.Routes = append(p.Routes, s.routeOf(r))
 	}
 	for _, f := range s.Forwards.Status() {
 		p.Forwards = append(p.Forwards, report.Rule{
@@ -28,7 +29,10 @@ func (s *Services) Describe(p *report.Picture) {
 	}
 }
 
-func routeOf(r proxy.RouteStatus) report.Rule {
+func (s *Services) routeOf(r proxy.RouteStatus) report.Rule {
+	if r.Error != "" && r.Reason == "" && s.sharesMemberPort(r.Passage) {
+		r.Reason = reason.MemberPort
+	}
 	return report.Rule{
 		Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
 		Reason: r.Reason,

@@ -1,0 +1,142 @@
+package services
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// After a burst of censusBurst, the node takes one census per censusSpacing.
+	censusBurst, censusSpacing = 16, 2 * time.Second
+
+	// The nodes learn of a change together, so each delays its census by up to this much per holder.
+	censusSpread = 4 * time.Millisecond
+
+	// An incomplete census is repeated after a pause that doubles from firstCensusPause. At lastCensusPause, that continues
+	// only while a holder is not verified.
+	firstCensusPause, lastCensusPause = 250 * time.Millisecond, time.Minute
+)
+
+// A census is what the admissions of the whole network say about the holders of member addresses.
+type census struct {
+	verified idSet // the holders whose addresses it has checked
+	running  idSet
+	complete bool
+}
+
+// takeCensus collects the admissions of the whole network, and records those that have the address of a holder. That includes
+// members without a role, so that a collision is known as soon as a grant causes it.
+func (s *Services) takeCensus(ctx context.Context, allowLists []config.AllowList, known []admissions.Record) census {
+	if s.Self.AwaitRecords(ctx, true) != nil { // a node that has just started first needs its peers
+		return census{}
+	}
+	found := s.Census(ctx)
+	records := slices.Concat(known, found.Records)
+
+	var holders []memberaddr.Holder
+	addresses := map[netip.Addr]bool{}
+	for _, list := range allowLists {
+		holders = append(holders, s.holdersOf(list, records)...)
+	}
+	for _, h := range holders {
+		addresses[memberaddr.Of(h.ID)] = true
+	}
+
+	relevant := lists.Filter(found.Records, func(r admissions.Record) bool {
+		id := r.Chain.Subject().ID()
+		return id != s.Self.ID() && addresses[memberaddr.Of(id)]
+	})
+	if s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { m.RecordAdmissions(now, relevant) }) != nil {
+		return census{}
+	}
+	return summarize(found, records, holders)
+}
+
+// summarize returns the outcome of a census. Records holds those that the node knew, and those that it has found.
+//
+// A few members that do not answer make a census incomplete, but leave the holders verified, because several nodes report
+// each absent member. In a large network, there is nearly always one.
+func summarize(found lookup.Admissions, records []admissions.Record, holders []memberaddr.Holder) census {
+	c := census{verified: idSet{}, running: idSet{}, complete: found.Gap == ""}
+	recorded := idSet{}
+	for _, r := range records {
+		recorded[r.Chain.Subject().ID()] = true
+	}
+
+	// Nobody reports a member that seems to be running, so one that has just died can be missing from the records.
+	unrecorded := map[netip.Addr]pki.ID{}
+	for _, m := range found.Missed {
+		if !recorded[m.ID] {
+			unrecorded[memberaddr.Of(m.ID)] = m.ID
+		}
+	}
+
+	askedOthers := found.Reached > 1
+	for _, h := range holders {
+		rival, hasRival := unrecorded[memberaddr.Of(h.ID)]
+		inDoubt := hasRival && rival != h.ID
+
+		// The first server of a cluster has nobody to ask, and needs its own address.
+		if (askedOthers || h.Self) && !inDoubt {
+			c.verified[h.ID] = true
+		} else {
+			c.complete = false
+		}
+		c.running[h.ID] = h.Running
+	}
+	return c
+}
+
+// A censusSchedule spaces the censuses that the node takes by itself.
+type censusSchedule struct {
+	limiter *rate.Limiter
+	pause   time.Duration // after an incomplete census; zero if there is no backoff
+	next    time.Time     // zero until delay has chosen it
+}
+
+func newCensusSchedule() censusSchedule {
+	return censusSchedule{limiter: rate.NewLimiter(rate.Every(censusSpacing), censusBurst)}
+}
+
+// delay returns the time until the next census may begin.
+func (c *censusSchedule) delay(holders int) time.Duration {
+	if c.next.IsZero() {
+		spread := rand.N(time.Duration(holders+1) * censusSpread)
+		c.next = time.Now().Add(max(c.pause, c.limiter.Reserve().Delay()) + spread)
+	}
+	return time.Until(c.next)
+}
+
+// resetBackoff ends the pause after an incomplete census, because there is a new reason for one.
+func (c *censusSchedule) resetBackoff() {
+	if c.pause > 0 {
+		c.pause = 0
+		c.next = time.Time{}
+	}
+}
+
+// begin records the start of a census.
+func (c *censusSchedule) begin() { c.next = time.Time{} }
+
+// end records the outcome of a census, and reports whether to repeat it.
+func (c *censusSchedule) end(complete bool) (repeat bool) {
+	if complete {
+		c.pause = 0
+		return false
+	}
+	c.pause = min(max(firstCensusPause, 2*c.pause), lastCensusPause)
+	return c.pause < lastCensusPause
+}
