@@ -171,6 +171,7 @@ func (svc *service) addProvider(peer *adminpb.Peer, o *adminpb.Offer) {
 var obstacles = map[health.Cause]string{
 	health.CauseDenied: "denies this node", health.CauseExcluded: "is not allowed", health.CauseProtocol: "uses another protocol",
 	health.CauseUnreachable: "is unreachable", health.CauseRelay: "has no working relay", health.CauseBackend: "cannot reach its backend",
+	health.CauseAddress: "has no usable address",
 }
 
 // obstacleTo returns why the forwards cannot use a peer, or "".

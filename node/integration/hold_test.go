@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -378,4 +380,28 @@ func (n *heldNetwork) checkReturn(providerReturns, asleep, evict bool) {
 	default:
 		n.t.Error("the client's connection is still open")
 	}
+}
+
+// A forward on members:PORT names its provider, and yet the route holds its sessions.
+func TestHoldAppliesToMemberAddresses(t *testing.T) {
+	testenv.Medium(t)
+	runHeld(t, func(n *heldNetwork) {
+		bind := n.caller.bind
+		n.caller.bind = func(address string) (net.Listener, error) {
+			if strings.HasPrefix(address, "127.") {
+				return n.net.Host(hostPart(address)).Listen(address)
+			}
+			return bind(address)
+		}
+		n.caller.cfg.Forwards = []config.Passage{{Service: "echo", Protocol: config.ProtocolTCP, Address: "members:7", Allow: modelList}}
+		n.caller.reload(n.caller.cfg)
+		n.settle()
+
+		address := memberaddr.Of(n.provider.ID()).String() + ":7"
+		dial := func(ctx context.Context) (net.Conn, error) { return n.net.Host("127.0.0.1").Dial(ctx, address) }
+		held := []*session{n.open("member address", dial, time.Second)}
+		n.cut(3*time.Minute, n.caller)
+		n.advance(4 * time.Minute)
+		n.expectWorking(held)
+	})
 }

@@ -33,6 +33,7 @@ func TestLookupRoundTrip(t *testing.T) {
 		{Peer: "oak", Signed: true, Known: known},
 		{Service: "pkg.Search", Tags: []string{"a=b"}},
 		{Admissions: true, Subjects: make([]uint64, MaxSubjects)},
+		{Admissions: true, Sender: testutil.Must(testutil.Identity("oak").Seal(pki.DomainContact, pki.NetworkID{}, []byte("record")))},
 	} {
 		payload := testutil.Must(EncodeLookup(l))
 		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.MaxQuestion {

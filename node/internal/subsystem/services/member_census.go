@@ -105,6 +105,7 @@ type censusSchedule struct {
 	limiter *rate.Limiter
 	pause   time.Duration // after an incomplete census; zero if there is no backoff
 	next    time.Time     // zero until delay has chosen it
+	began   time.Time     // the latest census
 }
 
 func newCensusSchedule() censusSchedule {
@@ -129,7 +130,10 @@ func (c *censusSchedule) resetBackoff() {
 }
 
 // begin records the start of a census.
-func (c *censusSchedule) begin() { c.next = time.Time{} }
+func (c *censusSchedule) begin() {
+	c.next = time.Time{}
+	c.began = time.Now()
+}
 
 // end records the outcome of a census, and reports whether to repeat it.
 func (c *censusSchedule) end(complete bool) (repeat bool) {

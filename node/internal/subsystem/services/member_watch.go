@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
@@ -22,11 +23,16 @@ import (
 //
 //   - A holder is not verified, because an older member that this node has never seen may have its address.
 //   - The network is larger than the view, and a list or a grant has changed, or the node has reconnected.
+//   - The network is larger than the view, and a client-mode node has used the forward for some time since its last census.
 //   - An operator tests the forward.
 
 const (
 	rebindEvery = time.Second // while an address is in use
 	reviewEvery = time.Minute // for memberships that expire
+
+	// A server announces itself with its census, but no query reaches a client. A new member of a token that is already in use
+	// changes no grant either, so a client must ask. It does so as rarely as a plain forward searches for more providers.
+	clientCensusEvery = 10 * time.Minute
 )
 
 type idSet = map[pki.ID]bool
@@ -215,11 +221,21 @@ func (w *memberWatch) updateReasons(allowLists []config.AllowList, grants *roles
 		w.reasons.grantsHash = hashGrants(grants, allowLists)
 	}
 
+	isClient := w.Self.Contact().Mode == pki.Client
+	if isClient && time.Since(w.schedule.began) >= clientCensusEvery && w.inUse() {
+		w.outdated = true
+	}
+
 	reconnected := w.reasons.connected && !old.connected
 	if listsChanged || reconnected || w.reasons.grantsHash != old.grantsHash {
 		w.outdated = true
 		w.schedule.resetBackoff()
 	}
+}
+
+// inUse reports whether a forward on members:PORT has connections, or has just had one.
+func (w *memberWatch) inUse() bool {
+	return slices.ContainsFunc(w.Forwards.Status(), func(f proxy.ForwardStatus) bool { return forMembers(f.Passage) && f.InUse != "" })
 }
 
 // beginCensus takes a census in the background.

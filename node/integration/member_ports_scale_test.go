@@ -1,0 +1,97 @@
+package integration
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// However a member gets the role, every forward soon leads to it, although most views do not hold it.
+func TestAddressesBeyondTheView(t *testing.T) {
+	testenv.Long(t)
+	const viewSize, size = 18, 28
+	runCluster(t, func(c *cluster) {
+		older := c.joinHolder(withSeed(olderSeed))
+		shared := older.ID()
+		older.stop()
+		for len(c.nodes) < size {
+			c.join()
+		}
+		callers := []*testNode{c.join(calling), c.join(calling), c.joinHolder(calling)}
+		client := c.joinWith(c.founder.newToken(node.NominateRequest{Mode: pki.Client}), calling)
+		standing := c.founder.roleToken(clusterRole, time.Hour)
+		c.advance(10 * time.Second)
+
+		unseen := 0
+		expectReachable := func(member *testNode, callers ...*testNode) {
+			c.t.Helper()
+			deadline := time.Now().Add(reachableWithin)
+			for _, from := range callers {
+				if from.peer(member.ID()) == nil {
+					unseen++
+				}
+				c.awaitReach(time.Until(deadline), from, member)
+			}
+		}
+
+		expectReachable(c.joinHolder(), append(callers, client)...)
+
+		promoted := c.nodes[size/2]
+		c.serving(promoted)
+		promoted.reload(promoted.cfg)
+		c.founder.assignRoles(promoted.ID(), clusterRole)
+		expectReachable(promoted, append(callers, client)...)
+
+		// No grant changes, so this one must announce itself, which a client cannot hear.
+		pod := c.joinWith(standing, c.serving, calling)
+		expectReachable(pod, callers...)
+		if waitsForClient := testenv.ByTier(false, false, true); waitsForClient {
+			session := c.openSession(client, promoted)
+			c.awaitReach(12*time.Minute, client, pod)
+			_ = session.Close()
+		}
+		if unseen == 0 {
+			c.t.Error("every caller had every new member in its view")
+		}
+
+		c.joinHolder(withSeed(twinSeed), calling)
+		c.advance(time.Second)
+		c.expectNobody("with a collision beyond the view", callers[0], shared)
+		c.expectNobody("on a new node", c.join(calling), shared)
+
+		// Once nothing changes, nobody asks the network.
+		c.advance(70 * time.Second) // for the connections to the members to close
+		if rate := c.idleRates(70*time.Second, append(callers, client))["Query"]; rate > 0 {
+			c.t.Errorf("the idle callers send %.3f queries per second, want none", rate)
+		}
+	}, func(tn *testNode) { tn.cfg.View.Size = viewSize })
+}
+
+// A forward that has been used, and one of whose members is dead, sends no more than a plain one once it is idle.
+func TestIdleCostOfAForwardToMembers(t *testing.T) {
+	testenv.Long(t)
+	runCluster(t, func(c *cluster) {
+		holder, dead := c.joinHolder(), c.joinHolder()
+		caller := c.join(calling)
+		c.awaitReach(reachableWithin, caller, holder)
+		id := dead.ID()
+		dead.kill()
+		c.nameAt(caller, id)
+		c.advance(10 * time.Minute)
+		forMembers := c.idleRates(20*time.Minute, []*testNode{caller})
+
+		caller.cfg.Forwards = slices.Clone(caller.cfg.Forwards)
+		caller.cfg.Forwards[0].Address = "127.0.0.1:9000"
+		caller.reload(caller.cfg)
+		plain := c.idleRates(20*time.Minute, []*testNode{caller})
+
+		t.Logf("%.0f bytes per second, and %.0f with a plain forward", forMembers["bytes"], plain["bytes"])
+		if forMembers["Query"] > 0 || forMembers["bytes"] > 1.1*plain["bytes"] {
+			c.t.Errorf("got the rates %v, want no queries, and no more bytes than with a plain forward: %v", forMembers, plain)
+		}
+	})
+}
