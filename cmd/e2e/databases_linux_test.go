@@ -85,17 +85,30 @@ func TestDatabaseGuidePromotion(t *testing.T) {
 	db2.awaitOutput("redis-cli get greeting", "hello")
 }
 
-// Three etcd servers form a cluster through their nodes' proxy ports.
+// Three etcd servers, one of them behind NAT, form a cluster at their member addresses. A fourth joins it, and no command
+// changes the rules of the first three.
 func TestDatabaseGuideEtcd(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	needShells(t, "etcd", "etcdctl")
-	servers := []string{"db-1", "db-2", "db-3"}
-	g := newDatabaseGuide(t, "A cluster that speaks HTTP", servers...)
+	needShells(t, "etcd", "etcdctl", "jq")
+	g := newDatabaseGuide(t, "Run etcd", "db-1", "db-2")
+	g.join("db-3", g.lab.addNAT("192.168.1").addHost(), "--role", "database")
+	g.join("db-4", g.addHost())
+	g.awaitMembers()
+	db1 := g.machines["db-1"]
+	db1.run("export ETCD_STRICT_RECONFIG_CHECK=false") // or it refuses a new member for its first 5 s
 
-	g.follow("HTTP_PROXY")
+	addRules := g.follow("members:2380")
+	g.follow("etcd --name")
 	g.await(g.next("put greeting"))
-	for _, name := range servers {
+
+	g.follow("roles set db-4")
+	addRules.hosts = []string{"db-4"}
+	g.run(addRules)
+	db1.awaitOutput(g.next("member add").commands, `Member +\w+ added to cluster +\w+`)
+	g.follow("--initial-cluster-state existing")
+
+	for _, name := range []string{"db-1", "db-2", "db-3", "db-4"} {
 		g.machines[name].awaitOutput("etcdctl get greeting", "hello")
 	}
 }
@@ -104,16 +117,16 @@ func TestDatabaseGuideEtcd(t *testing.T) {
 func TestDatabaseGuideSentinel(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	needShells(t, "cp", "head", "redis-cli", "redis-server")
-	g := newDatabaseGuide(t, "Any other cluster", "db-1", "db-2", "db-3", "web")
+	needShells(t, "head", "jq", "redis-cli", "redis-server")
+	g := newDatabaseGuide(t, "Run Redis with Sentinel", "db-1", "db-2", "db-3", "web")
 	db1, replicas := g.machines["db-1"], []databaseMachine{g.machines["db-2"], g.machines["db-3"]}
 	const redis, sentinel = `redis-cli -h "$address" `, `redis-cli -h "$address" -p 26379 sentinel `
 
-	g.follow("cat >template.sh")
-	g.follow("g2g reload")
+	g.follow("g2g route add")
 	g.follow("redis-server redis.conf")
 	db1.awaitOutput(redis+"info replication", "connected_slaves:2") // or Sentinel finds them only 10 s later
 	g.follow("--sentinel")
+	g.follow("members:26379")
 	write := g.next("set greeting")
 	g.await(write)
 
@@ -127,6 +140,9 @@ func TestDatabaseGuideSentinel(t *testing.T) {
 		db.awaitOutput(sentinel+"master main", "num-slaves\n2\nnum-other-sentinels\n2")
 	}
 
+	for _, db := range replicas {
+		db.awaitOutput(sentinel+"set main down-after-milliseconds 3000", "OK") // saves 2 s
+	}
 	db1.crash()
 	g.await(write)
 	for _, db := range replicas { // one is the new primary, and the other must follow it
@@ -137,6 +153,8 @@ func TestDatabaseGuideSentinel(t *testing.T) {
 // A databaseGuide follows one section of docs/databases.md in a lab.
 type databaseGuide struct {
 	t        *testing.T
+	lab      *lab
+	homes    string // holds the home directory of each machine
 	machines map[string]databaseMachine
 	steps    []guideStep // those that remain, in the page's order
 }
@@ -185,16 +203,15 @@ func databaseSteps(t *testing.T, heading string) (steps []guideStep) {
 // of the section.
 func newDatabaseGuide(t *testing.T, heading string, members ...string) *databaseGuide {
 	t.Helper()
-	l, homes := newLab(t, 0), t.TempDir()
-	g := &databaseGuide{t: t, machines: map[string]databaseMachine{}, steps: databaseSteps(t, heading)}
-	add := func(name string) *site {
-		h := l.add()
-		h.withoutDNS()
-		g.machines[name] = databaseMachine{h.openShell(homes, name), h}
-		return g.machines[name].node
+	g := &databaseGuide{
+		t:        t,
+		lab:      newLab(t, 0),
+		homes:    t.TempDir(),
+		machines: map[string]databaseMachine{},
+		steps:    databaseSteps(t, heading),
 	}
 
-	vm := add("vm")
+	vm := g.addMachine("vm", g.addHost())
 	vm.found()
 	vm.start()
 	for _, name := range members {
@@ -202,18 +219,40 @@ func newDatabaseGuide(t *testing.T, heading string, members ...string) *database
 		if strings.HasPrefix(name, "db-") {
 			role = "database"
 		}
-		add(name).joinAt(vm, net.JoinHostPort(g.machines["vm"].host.ip, "7402"), "--role", role)
+		g.join(name, g.addHost(), "--role", role)
 	}
 	g.awaitMembers()
 
 	t.Cleanup(func() {
 		if t.Failed() {
-			logDatabaseServers(t, homes)
+			logDatabaseServers(t, g.homes)
 		} else if len(g.steps) > 0 {
 			t.Errorf("the test does not run this block:\n%s", g.steps[0].commands)
 		}
 	})
 	return g
+}
+
+// addHost adds a host that every other can reach.
+func (g *databaseGuide) addHost() *host {
+	g.t.Helper()
+	h := g.lab.add()
+	h.withoutDNS()
+	return h
+}
+
+// addMachine opens a shell on the host, and returns its node, which is not yet a member.
+func (g *databaseGuide) addMachine(name string, h *host) *site {
+	g.t.Helper()
+	g.machines[name] = databaseMachine{h.openShell(g.homes, name), h}
+	return g.machines[name].node
+}
+
+// join adds a machine on the host, and starts its node with a token from vm.
+func (g *databaseGuide) join(name string, h *host, nominateFlags ...string) {
+	g.t.Helper()
+	vm := g.machines["vm"]
+	g.addMachine(name, h).joinAt(vm.node, net.JoinHostPort(vm.host.ip, "7402"), nominateFlags...)
 }
 
 // logDatabaseServers logs the end of each log that the guide's servers have written.
