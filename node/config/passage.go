@@ -235,8 +235,8 @@ func crossRoutes(k Key, c Config) (violations []violation) {
 				violations = append(violations, k.violation(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
 			}
 			if f.mayListenAt(r.Address) {
-				violations = append(violations, k.violation(i, r.text(), "with local, the forward on "+f.Address+
-					" listens on this node's member address itself; remove local, or let the backend bind 127.0.0.1"))
+				violations = append(violations, k.violation(i, r.text(), "the forward on "+f.Address+
+					" would listen on this node's member address itself; remove --local or local = true, or let the backend bind 127.0.0.1"))
 			}
 		}
 	}

@@ -16,7 +16,7 @@ func TestForwardToMembers(t *testing.T) {
 		forward + "local = true\n" + route + "backend = '127.0.0.1:7000'": "",
 		forward + route + "backend = '127.200.1.2:7000'":                  "",
 
-		forward + "local = true\n" + route + "backend = '127.200.1.2:7000'": "remove local",
+		forward + "local = true\n" + route + "backend = '127.200.1.2:7000'": "remove --local",
 		strings.Replace(forward, "'role:db'", "'*'", 1):                     "requires roles or IDs",
 		strings.Replace(forward, "'role:db'", "'role:db', '*'", 1):          "requires roles or IDs",
 		strings.Replace(forward, "7000", "0", 1):                            "a port other than 0",

@@ -430,6 +430,9 @@ func TestChecksNameEachFailingMember(t *testing.T) {
 		routeless.reload(routeless.cfg)
 		c.awaitReach(time.Second, caller, routeless)
 		c.expectChecks("after one has succeeded", caller.knownFailures(), "n2 unreachable")
+
+		caller.allowOnly("role:mistyped")
+		c.expectChecks("without any member", caller.testForward(), " no_provider/no_members")
 	})
 }
 

@@ -1726,7 +1726,7 @@ type PathCheck struct {
 	// same test over the connection that the forward already has, which also carries new calls.
 	OpenWorks bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
 	// Refines the cause: "collision", "address_in_use", "too_many_members" or "unverified" for "address",
-	// "missing_tags" or "split_port" for "no_provider", or "other_services" or "node_limit"
+	// "missing_tags", "no_members" or "split_port" for "no_provider", or "other_services" or "node_limit"
 	// for "protocol". It is empty otherwise. A check with "node_limit" describes a
 	// request that was recently refused. It follows the checks of the providers, and fails no test.
 	Reason          string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -173,6 +173,9 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		if c.Reason == reason.MissingTags {
 			return tagAdvice(forward)
 		}
+		if c.Reason == reason.NoMembers {
+			return "compare the forward's allow list with g2g roles, and give the servers the role with g2g roles set"
+		}
 		if c.Reason == reason.SplitPort {
 			return "a server can describe only itself, so give the forwards of each server a separate port with --listen; " +
 				"if one server has all of these services, add the missing routes on its node"

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"net"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -10,7 +9,6 @@ import (
 
 // memberAdvice is like advice for a forward on members:PORT, where no member can stand in for another.
 func (c Check) memberAdvice(self string, forward *adminpb.ProxyRule) string {
-	_, port, _ := net.SplitHostPort(c.Address)
 	switch {
 	case c.Reason == reason.Collision:
 		return "evict one of them or remove its role; a machine gets another address if it joins with a new data directory"
@@ -23,7 +21,7 @@ func (c Check) memberAdvice(self string, forward *adminpb.ProxyRule) string {
 	case c.Cause == CauseAddress:
 		return "stop that program, or make it bind only 127.0.0.1 or this node's member address"
 	case c.Cause == CauseNoProvider && c.Reason == "":
-		return fmt.Sprintf("on %s, run g2g route add %s --protocol tcp --backend 127.0.0.1:%s --allow MEMBER", c.Name, serviceOf(forward), port)
+		return fmt.Sprintf("on %s, run g2g route add %s --protocol tcp, with --backend and --allow", c.Name, serviceOf(forward))
 	case c.Cause == CauseUnreachable && !c.OpenWorks:
 		return fmt.Sprintf("start %s, or run g2g doctor there; if it will not return, evict it or remove its role", c.Name)
 	}

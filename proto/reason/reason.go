@@ -24,6 +24,7 @@ const (
 // Why a forward fails, where the cause of its check does not say enough.
 const (
 	MissingTags   Code = "missing_tags"   // the service has providers, but the selector matches none
+	NoMembers     Code = "no_members"     // it listens on members:PORT, and its allow list accepts no server
 	OtherServices Code = "other_services" // the clients of its port call only services that it does not carry
 	SplitPort     Code = "split_port"     // it is for reflection or health, and no provider has all other services of its port
 	NodeLimit     Code = "node_limit"     // a recent request was too large or had an unknown encoding; the path may work

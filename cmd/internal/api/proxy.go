@@ -120,7 +120,8 @@ func (f ForwardView) FailureText() string {
 	if !f.ForMembers() || len(others) == 0 {
 		return f.Checks[0].String()
 	}
-	return f.Checks[0].String() + "; it also fails for " + cli.ListFirst(cli.Map(others, func(c health.Check) string { return c.Name }))
+	nameWithCause := func(c health.Check) string { return c.Name + " (" + string(c.Cause) + ")" }
+	return f.Checks[0].String() + "; it also fails for " + cli.ListFirst(cli.Map(others, nameWithCause))
 }
 
 // checkTime is longer than a node takes to test all of its rules.

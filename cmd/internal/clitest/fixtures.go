@@ -36,6 +36,7 @@ func FakePicture() *adminpb.Snapshot {
 	s := &adminpb.Snapshot{
 		TimeMs: 1_700_000_002_000,
 		Self: &adminpb.Self{
+			MemberAddress: "127.128.0.9",
 			Id: FakeID(1), Name: "node-a", Network: pki.NetworkID{9}.String(), NetworkName: "home", Mode: "server",
 			Version: FakeRelease, Release: FakeRelease, RolesState: "synchronized", DataSync: "unknown",
 			UptimeMs: 65_000, GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",

@@ -50,8 +50,8 @@ func Dialer(source netip.Addr) func(ctx context.Context, address string) (net.Co
 func Reserve(port string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
 	l, err := listen("tcp", net.JoinHostPort(ForChecks.String(), port))
 	if errno.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("a server binds the wildcard address at port %s, or another node on this host listens on members:%[1]s; "+
-			"make the server bind only 127.0.0.1 or this node's member address: %w", port, err)
+		return nil, fmt.Errorf("%w: a server binds the wildcard address at port %s, or another node on this host has members:%[2]s; "+
+			"make the server bind only 127.0.0.1 or this node's member address", syscall.EADDRINUSE, port)
 	}
 	return l, err
 }

@@ -65,16 +65,14 @@ func (m *memberPorts) check(ctx context.Context, f *forward) []health.Check {
 	}
 	tests.Wait()
 
-	checks := append(slices.Concat(results...), m.checkLimit()...)
-	if len(checks) == 0 { // the test of a plain forward says whom the allow list excludes
-		plain := up.Narrow(f.service, upstream.Member{})
-		defer plain.Close()
-		return plain.Check(ctx)
-	}
 	if ctx.Err() != nil {
 		return nil
 	}
-	return failuresFirst(checks)
+	if checks := append(slices.Concat(results...), m.checkLimit()...); len(checks) > 0 {
+		return failuresFirst(checks)
+	}
+	message := "no other server is in the allow list" + up.Filter().Allow.Accepts()
+	return []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Reason: reason.NoMembers, Message: message}}
 }
 
 // checkPort tests one address.
