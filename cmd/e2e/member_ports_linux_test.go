@@ -99,6 +99,12 @@ func TestMemberAddressesSurviveRestarts(t *testing.T) {
 	finish := near.restartSlowly()
 	queued, own := dial(status.MemberAddress), dial(memberAddressOf(near, far))
 	finish()
+	expectEcho(t, "having waited in the queue", queued)
+
+	// The sessions continue under the list that is in effect now, not the one with which they began.
+	near.run("roles", "set", far.name, "db", "new")
+	near.expectLine("forward add peer --listen members:7000 --replace --allow role:new --allow "+near.snapshot().Self.ID, 0)
+	near.run("roles", "set", far.name, "new")
 	far.restart()
 	for _, conn := range []net.Conn{session, queued, own} {
 		expectEcho(t, "after the restarts", conn)
@@ -147,6 +153,9 @@ func TestMemberAddressesNeedThePortAndTheRange(t *testing.T) {
 	s.expectLine(addPeerForward, 0)
 	s.expectLine("why peer", cli.ExitUnhealthy, wildcard, "bind only 127.0.0.1:7000")
 	s.expectLine("doctor", cli.ExitUnhealthy, wildcard, "bind only 127.0.0.1:7000")
+
+	s.expectLine(strings.Replace(addPeerForward, "7000", "7001", 1), 0)
+	s.expectLine("forward remove peer --listen members:7001", 0)
 
 	s.stop()
 	h.serveEcho(":7000")

@@ -26,6 +26,8 @@ func (p Passage) checkMembers() string {
 		return "members:PORT requires a port other than 0, because it must be the same on every machine"
 	case everyone:
 		return `members:PORT requires roles or IDs in allow; with "*", any member could block another's address`
+	case p.Sources != "":
+		return "sources does not apply to members:PORT, which only this host can reach"
 	case p.Pick != "":
 		return "pick does not apply to members:PORT, where each address leads to one member"
 	}

@@ -22,6 +22,7 @@ func TestForwardToMembers(t *testing.T) {
 		strings.Replace(forward, "7000", "0", 1):                            "a port other than 0",
 		strings.Replace(forward, "7000", "", 1):                             "port",
 		strings.Replace(forward, "tcp", "grpc-app", 1):                      "requires TCP",
+		forward + "sources = ['10.0.0.0/8']":                                "sources does not apply",
 		forward + "pick = 'order'":                                          "pick does not apply",
 		forward + strings.Replace(forward, "peer", "other", 1):              "a TCP forward cannot share one",
 	} {

@@ -63,8 +63,9 @@ func TestAddressesBeyondTheView(t *testing.T) {
 		c.expectNobody("with a collision beyond the view", callers[0], shared)
 		c.expectNobody("on a new node", c.join(calling), shared)
 
-		// Once nothing changes, nobody asks the network.
-		c.advance(70 * time.Second) // for the connections to the members to close
+		// Once nothing changes, nobody asks the network, even with an open session.
+		c.openSession(callers[0], promoted)
+		c.advance(20 * time.Second)
 		if rate := c.idleRates(70*time.Second, append(callers, client))["Query"]; rate > 0 {
 			c.t.Errorf("the idle callers send %.3f queries per second, want none", rate)
 		}

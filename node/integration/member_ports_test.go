@@ -331,7 +331,7 @@ func TestSharedAddressLeadsToNobody(t *testing.T) {
 
 		c.founder.assignRoles(twin.ID(), clusterRole)
 		c.expectNobody("while both run", caller, shared)
-		c.expectChecks("status", caller.knownFailures(), "n2 address/collision")
+		c.expectChecks("status", caller.knownFailures(), "n2 address/collision, n3 address/collision")
 		findings := fmt.Sprint(admin.Findings(caller.adminSnapshot()))
 		for _, want := range []string{older.name, twin.name, "evict one of them"} {
 			expectContains(t, "findings", findings, want)
@@ -356,7 +356,7 @@ func TestSharedAddressLeadsToNobody(t *testing.T) {
 		late.stop()
 		late.start()
 		c.advance(rejoinTimeout)
-		if failures := late.knownFailures(); len(failures) != 1 || failures[0].Reason != reason.Collision {
+		if failures := late.knownFailures(); len(failures) == 0 || failures[0].Reason != reason.Collision {
 			c.t.Errorf("after a restart, got the failures %v, want a collision", failures)
 		}
 
@@ -383,11 +383,54 @@ func TestCollisionEndsTheSessionsOfAnAddress(t *testing.T) {
 	})
 }
 
+// A node that was misled while the only witness was down asks again when that returns.
+func TestReturningServerRevealsACollision(t *testing.T) {
+	runCluster(t, func(c *cluster) {
+		older := c.joinHolder(withSeed(olderSeed))
+		shared := older.ID()
+		older.stop()
+		c.advance(10 * time.Minute)
+		twin, caller := c.joinHolder(withSeed(twinSeed)), c.join()
+		c.settle()
+
+		c.founder.kill()
+		c.advance(rejoinTimeout)
+		calling(caller)
+		caller.reload(caller.cfg)
+		session := c.openSession(caller, twin)
+		c.advance(time.Minute)
+
+		c.founder.start()
+		c.waitFor(rejoinTimeout, "the collision is known", func() bool { return len(caller.knownFailures()) > 0 })
+		c.expectClosed("after the return", session)
+		c.expectNobody("after the return", caller, shared)
+	})
+}
+
+// A listed member that has expired before the node could see it gets no address, and causes no more queries.
+func TestExpiredMemberHasNoAddress(t *testing.T) {
+	runCluster(t, func(c *cluster) {
+		pod := c.joinWith(c.founder.roleToken(clusterRole, 10*time.Minute))
+		expired := pod.ID()
+		pod.stop()
+		c.advance(25 * time.Minute)
+
+		caller := c.join(calling)
+		caller.allowOnly(expired.String())
+		c.settle()
+		c.expectNoListener("after the expiry", caller, expired)
+		if rate := c.idleRates(time.Minute, []*testNode{caller})["Query"]; rate > 0 {
+			c.t.Errorf("got %.2f queries per second, want none", rate)
+		}
+	})
+}
+
 // A node that cannot ask anyone serves only its own address.
 func TestUnverifiedAddressLeadsToNobody(t *testing.T) {
 	runCluster(t, func(c *cluster) {
 		other, alone := c.joinHolder(), c.joinHolder(calling)
 		c.awaitReach(reachableWithin, alone, other)
+		id := other.ID()
 		for _, tn := range c.nodes {
 			tn.kill()
 		}
@@ -395,6 +438,8 @@ func TestUnverifiedAddressLeadsToNobody(t *testing.T) {
 		alone.start()
 		c.awaitReach(rejoinTimeout, alone, alone)
 		c.expectChecks("alone", alone.testForward(), "n1 address/unverified, n2 ok")
+		c.nameAt(alone, id)
+		c.expectChecks("after a connection has waited in vain", alone.knownFailures(), "n1 address/unverified")
 		other.start()
 		c.awaitReach(rejoinTimeout, alone, other)
 	})
@@ -430,6 +475,16 @@ func TestChecksNameEachFailingMember(t *testing.T) {
 		routeless.reload(routeless.cfg)
 		c.awaitReach(time.Second, caller, routeless)
 		c.expectChecks("after one has succeeded", caller.knownFailures(), "n2 unreachable")
+
+		// A connection that waits for its member shows the failure too.
+		caller.cfg.Forwards = slices.Clone(caller.cfg.Forwards)
+		caller.cfg.Forwards[0].Wait = true
+		caller.reload(caller.cfg)
+		c.advance(time.Minute)
+		waiting := testutil.Must(c.dialAddress(caller, stoppedID))
+		defer waiting.Close()
+		c.settle()
+		c.expectChecks("while a connection waits", caller.knownFailures(), "n2 unreachable")
 
 		caller.allowOnly("role:mistyped")
 		c.expectChecks("without any member", caller.testForward(), " no_provider/no_members")

@@ -174,7 +174,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 			return tagAdvice(forward)
 		}
 		if c.Reason == reason.NoMembers {
-			return "compare the forward's allow list with g2g roles, and give the servers the role with g2g roles set"
+			return "start the servers, or compare the forward's allow list with g2g roles"
 		}
 		if c.Reason == reason.SplitPort {
 			return "a server can describe only itself, so give the forwards of each server a separate port with --listen; " +
@@ -279,7 +279,7 @@ func (d *diagnosis) forwards(known []*adminpb.Finding) {
 	for _, f := range d.self.GetForwards() {
 		if checks := checksIn(d.snapshot, known, f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
 			failing = append(failing, checks[0])
-			detail = cmp.Or(detail, f.GetService()+": "+checks[0].String())
+			detail = cmp.Or(detail, f.GetService()+": "+Verdict(checks))
 			advice = cmp.Or(advice, checks[0].Advice)
 		}
 	}

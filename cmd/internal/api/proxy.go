@@ -114,16 +114,6 @@ func (f ForwardView) Failure() (health.Check, bool) {
 // ForMembers reports whether the forward listens on members:PORT. Its checks then list the failures first.
 func (f ForwardView) ForMembers() bool { return config.Passage{Address: f.Listen}.MemberPort() != "" }
 
-// FailureText says why the forward is failing, which it must be. For members:PORT, it names every member that fails.
-func (f ForwardView) FailureText() string {
-	others := Matching(f.Checks[1:], func(c health.Check) bool { return c.Cause != "" })
-	if !f.ForMembers() || len(others) == 0 {
-		return f.Checks[0].String()
-	}
-	nameWithCause := func(c health.Check) string { return c.Name + " (" + string(c.Cause) + ")" }
-	return f.Checks[0].String() + "; it also fails for " + cli.ListFirst(cli.Map(others, nameWithCause))
-}
-
 // checkTime is longer than a node takes to test all of its rules.
 const checkTime = 90 * time.Second
 

@@ -36,9 +36,8 @@ func FakePicture() *adminpb.Snapshot {
 	s := &adminpb.Snapshot{
 		TimeMs: 1_700_000_002_000,
 		Self: &adminpb.Self{
-			MemberAddress: "127.128.0.9",
 			Id: FakeID(1), Name: "node-a", Network: pki.NetworkID{9}.String(), NetworkName: "home", Mode: "server",
-			Version: FakeRelease, Release: FakeRelease, RolesState: "synchronized", DataSync: "unknown",
+			Version: FakeRelease, Release: FakeRelease, RolesState: "synchronized", DataSync: "unknown", MemberAddress: "127.128.0.9",
 			UptimeMs: 65_000, GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",
 			Advertised: []string{"192.0.2.1:7401"}, LimitMs: 10_000, Active: 2,
 			Leaf:      &adminpb.Leaf{Epoch: 6, NotBefore: 1_700_000_000, NotAfter: 1_700_086_400, Fingerprint: "00112233445566778899"},

@@ -151,7 +151,7 @@ func (d *doctor) reportForwardTest(f api.ForwardView) {
 		}
 		for _, c := range failures {
 			found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
-			if c.Cause == health.CauseNoProvider { // the service may not be deployed yet
+			if c.Cause == health.CauseNoProvider && c.Address == "" { // the service may not be deployed yet
 				found.Level = LevelWarning
 			}
 			d.found = append(d.found, found)

@@ -108,7 +108,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		case unnamed && meantPeer && check.Cause == health.CauseNoProvider:
 			return noPeer
 		case failed:
-			failures = append(failures, unhealthy(f.Service+": "+f.FailureText(), check.Advice))
+			failures = append(failures, unhealthy(f.Service+": "+health.Verdict(f.Checks), check.Advice))
 		case f.Listen == "":
 			failures = append(failures, unhealthy("this node has no forward for "+f.Service, fmt.Sprintf(
 				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -151,7 +152,7 @@ func warnOfMembers(a *cli.App, f api.ForwardView, tested []api.ForwardView) {
 		f = tested[i]
 	}
 	if c, failed := f.Failure(); failed {
-		a.Warn("the forward for %s does not reach every member yet: %s", f.Service, f.FailureText())
+		a.Warn("the forward for %s does not reach every member yet: %s", f.Service, health.Verdict(f.Checks))
 		a.Hint("%s", c.Advice)
 	}
 }
@@ -226,7 +227,7 @@ func providersCell(f api.ForwardView) string {
 // lastError says why a forward is failing, if it is. on is the inspected member, if any.
 func lastError(f api.ForwardView, on *api.Member) string {
 	if _, failed := f.Failure(); failed {
-		return f.FailureText()
+		return health.Verdict(f.Checks)
 	}
 	if f.MostlyErrors {
 		return api.Errors + ": most recent calls ended with an error; run g2g why --service " + cli.ShellWord(f.Service) + on.Flags()

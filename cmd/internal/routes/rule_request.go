@@ -52,7 +52,7 @@ func picksPort(p config.Passage) bool { return p.Socket() == "" && strings.HasSu
 // cleanAddress returns a minimal rule with an address in canonical form. It has sources only if the
 // address requires them.
 func cleanAddress(kind config.RuleKind, address string) (config.Passage, error) {
-	p := config.Passage{Service: "any", Address: address}
+	p := config.Passage{Service: "any", Address: address, Protocol: config.ProtocolTCP, Allow: config.Allow("role:any")} // as members:PORT needs
 	if path, err := filepath.Abs(p.Socket()); err == nil && p.Socket() != "" {
 		p.Address = "unix:" + path
 	}
@@ -142,6 +142,10 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	movesToLoopback := from.Sources != "" && to.Sources == ""
 	if p.Socket() != "" || movesToLoopback {
 		old.Sources = "" // the networks of other hosts would lock out the clients of a loopback port
+	}
+	if p.MemberPort() != "" {
+		old.Sources = ""
+		old.Pick = ""
 	}
 	if p.Socket() == "" {
 		old.SocketMode = ""

@@ -16,7 +16,9 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/handoff"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
@@ -333,12 +335,14 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 	for _, e := range *f.entries.Load() {
 		up := e.upstreams.Current()
 		failure := cmp.Or(e.port.failure(), up.Failure())
-		if e.port.members != nil {
-			failure = e.port.members.failures()
+		providers := up.Providers().Usable()
+		if m := e.port.members; m != nil {
+			failure = m.failures()
+			providers = lists.Filter(providers, func(p gossip.Place) bool { return m.listeners.has(memberaddr.Of(p.ID)) })
 		}
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
-			Passage: up.Passage, Bound: e.port.boundAddress(up.Passage), Providers: len(up.Providers().Usable()), Running: e.rule.Running(),
+			Passage: up.Passage, Bound: e.port.boundAddress(up.Passage), Providers: len(providers), Running: e.rule.Running(),
 			Failure: failure, Fallback: up.Fallback(),
 			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})

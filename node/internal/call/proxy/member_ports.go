@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -16,13 +17,14 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// verifyWait limits how long a connection waits until the holder of its address is verified. It covers a catch-up, followed
-// by a lookup.
-const verifyWait = 15 * time.Second
+// verifyWait limits how long a connection waits until the holder of its address is verified. It covers a catch-up of 10 s,
+// followed by a lookup of 5 s.
+const verifyWait = 20 * time.Second
 
 // memberPorts holds the listeners of a forward on members:PORT, one at the address of each holder. It also listens at
 // [memberaddr.ForChecks], which leads nowhere, but keeps a server from binding the wildcard address while there is no holder.
@@ -38,6 +40,7 @@ type memberPorts struct {
 	excess    []memberaddr.Assignment // beyond memberaddr.MaxListeners
 	assigned  chan struct{}           // closed and replaced by each assignment
 	tunnels   map[*memberTunnel]struct{}
+	lastUsed  time.Time // when a tunnel last ended
 }
 
 // A memberPort is one address of a forward on members:PORT.
@@ -79,11 +82,16 @@ func (m *memberPorts) handOver(set *handover.Set) {
 	}
 }
 
-// MemberLists returns the allow lists of the forwards on members:PORT.
-func (f *Forwards) MemberLists() (all []config.AllowList) {
+// MemberLists holds the allow lists of the forwards on members:PORT, each with its parsed form.
+type MemberLists map[config.AllowList]allow.List
+
+// MemberLists returns the lists that are in effect.
+func (f *Forwards) MemberLists() MemberLists {
+	all := MemberLists{}
 	for _, e := range *f.entries.Load() {
-		if list := e.upstreams.Current().Allow; e.port.members != nil && !slices.Contains(all, list) {
-			all = append(all, list)
+		if e.port.members != nil {
+			up := e.upstreams.Current()
+			all[up.Allow] = up.Filter().Allow
 		}
 	}
 	return all
@@ -100,6 +108,17 @@ func (f *Forwards) AssignAddresses(holders map[config.AllowList][]memberaddr.Hol
 		}
 	}
 	return bound
+}
+
+// MembersUsedSince reports whether a forward on members:PORT has had a connection since the given time.
+func (f *Forwards) MembersUsedSince(since time.Time) bool {
+	return slices.ContainsFunc(*f.entries.Load(), func(e entry) bool { return e.port.members != nil && e.port.members.usedSince(since) })
+}
+
+func (m *memberPorts) usedSince(since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.tunnels) > 0 || m.lastUsed.After(since)
 }
 
 // assign replaces the addresses, and reports whether all of them could be bound.
@@ -165,28 +184,45 @@ func (m *memberPorts) carry(ctx context.Context, f *forward, client *socket) err
 	defer unregister()
 	defer context.AfterFunc(ctx, client.close)()
 
-	member := client.provider // a tunnel that has paused continues with its member
-	if member.IsZero() {
-		var err error
-		if member, err = m.awaitHolder(ctx, f, address, client); err != nil || client.paused {
+	if !client.paused { // otherwise, the previous program has chosen the member
+		err := m.dispatch(ctx, f, address, client)
+		if errors.Is(err, errHandOver) {
+			client.paused = true
+			return nil
+		}
+		if err != nil || !client.paused {
 			return err
 		}
+	}
+	return f.carry(ctx, client, nil)
+}
+
+// dispatch is like [forward.dispatch] for the holder of an address.
+func (m *memberPorts) dispatch(ctx context.Context, f *forward, address netip.Addr, client *socket) error {
+	member, err := m.awaitHolder(ctx, f, address, client)
+	if err != nil {
+		return err
 	}
 
 	up := f.upstreams.Acquire()
 	defer f.upstreams.Release(up)
 	target, release := up.ForMember(member)
-
 	client.connected = func(*upstream.Attempt) { m.noteResult(address, health.Check{}) }
-	err := f.through(target).carry(ctx, client, nil)
 
+	// A client that waits for its member does not fail, so its attempts count too.
 	var failure health.Check
-	if checks := target.Failure(); checks != nil && !client.established {
-		failure = (*checks)[0]
-		m.noteResult(address, failure)
+	noteFailure := func() {
+		if checks := target.Failure(); checks != nil && !client.established {
+			failure = (*checks)[0]
+			m.noteResult(address, failure)
+		}
 	}
+	err = f.through(target).dispatch(ctx, client, func(*upstream.Attempt, error) { noteFailure() })
+	noteFailure()
+
 	// After a failure to connect, the next client should not have to wait for gRPC's backoff.
-	release(failure.Cause != health.CauseUnreachable && failure.Cause != health.CauseRelay)
+	failedToConnect := failure.Cause == health.CauseUnreachable || failure.Cause == health.CauseRelay
+	release(client.established || !failedToConnect)
 	return err
 }
 
@@ -206,11 +242,12 @@ func (m *memberPorts) register(ctx context.Context, address netip.Addr) (_ conte
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		delete(m.tunnels, t)
+		m.lastUsed = time.Now()
 	}
 }
 
-// awaitHolder returns the member to which an address leads, once that is verified. If the node restarts first, it sets
-// client.paused instead, and the next program opens the tunnel.
+// awaitHolder returns the member to which an address leads, once that is verified. It returns errHandOver if the node
+// restarts first.
 func (m *memberPorts) awaitHolder(ctx context.Context, f *forward, address netip.Addr, client *socket) (pki.ID, error) {
 	if err := f.network.CheckMembership(ctx); err != nil {
 		return pki.ID{}, status.Error(codes.PermissionDenied, err.Error())
@@ -231,9 +268,9 @@ func (m *memberPorts) awaitHolder(ctx context.Context, f *forward, address netip
 		select {
 		case <-reassigned:
 		case <-restarting:
-			client.paused = true
-			return pki.ID{}, nil
+			return pki.ID{}, errHandOver
 		case <-timeout.C:
+			m.noteResult(address, unverified())
 			return pki.ID{}, status.Errorf(codes.Unavailable, "%s: %s", address, unverifiedMessage)
 		case <-ctx.Done():
 			return pki.ID{}, status.FromContextError(ctx.Err()).Err()

@@ -71,7 +71,7 @@ func (m *memberPorts) check(ctx context.Context, f *forward) []health.Check {
 	if checks := append(slices.Concat(results...), m.checkLimit()...); len(checks) > 0 {
 		return failuresFirst(checks)
 	}
-	message := "no other server is in the allow list" + up.Filter().Allow.Accepts()
+	message := "no other running server is in the allow list" + up.Filter().Allow.Accepts()
 	return []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Reason: reason.NoMembers, Message: message}}
 }
 
@@ -85,7 +85,7 @@ func (m *memberPorts) checkPort(ctx context.Context, up *upstream.Upstream, p me
 	case probablyReplaced:
 		return nil
 	case !holder.Verified:
-		return []health.Check{m.addressProblem(holder, reason.Unverified, unverifiedMessage)}
+		return []health.Check{m.about(holder, unverified())}
 	}
 
 	target, release := up.ForMember(holder.ID)
@@ -116,9 +116,13 @@ func (p memberPort) hasFailed() bool {
 func (m *memberPorts) problemsOf(p memberPort) []health.Check {
 	switch {
 	case p.Contested():
-		rivals := lists.Map(p.Holders[1:], func(h memberaddr.Holder) string { return fmt.Sprintf("%s (%s)", h.Label(), h.ID) })
-		message := fmt.Sprintf("%s leads to no member, because it is also the address of %s", p.Address, lists.JoinFirst(rivals, maxNamedRivals))
-		return []health.Check{m.addressProblem(p.Holders[0], reason.Collision, message)}
+		return lists.Map(p.Holders[:min(len(p.Holders), maxNamedRivals)], func(h memberaddr.Holder) health.Check {
+			rivals := lists.Filter(p.Holders, func(other memberaddr.Holder) bool { return other.ID != h.ID })
+			names := lists.Map(rivals, func(other memberaddr.Holder) string { return fmt.Sprintf("%s (%s)", other.Label(), other.ID) })
+			message := fmt.Sprintf("%s leads to no member, because it is also the address of %s",
+				netip.AddrPortFrom(p.Address, m.port), lists.JoinFirst(names, maxNamedRivals))
+			return m.addressProblem(h, reason.Collision, message)
+		})
 	case errno.Is(p.bindErr, syscall.EADDRINUSE):
 		message := fmt.Sprintf("another program listens on %s", netip.AddrPortFrom(p.Address, m.port))
 		return []health.Check{m.addressProblem(p.Holders[0], reason.AddressInUse, message)}
@@ -139,6 +143,11 @@ func (m *memberPorts) checkLimit() []health.Check {
 	message := fmt.Sprintf("the allow list accepts %d running members, but a forward listens for at most %d",
 		memberaddr.MaxListeners+len(running), memberaddr.MaxListeners)
 	return []health.Check{m.addressProblem(running[0].Holders[0], reason.TooManyMembers, message)}
+}
+
+// unverified returns the check for a holder that is not verified.
+func unverified() health.Check {
+	return health.Check{Time: time.Now(), Cause: health.CauseAddress, Reason: reason.Unverified, Message: unverifiedMessage}
 }
 
 // addressProblem returns the check for a holder whose address does not lead to it.

@@ -132,6 +132,12 @@ func (f *forward) offerPaused(ctx context.Context, s *socket, waited time.Durati
 	up := f.upstreams.Acquire()
 	defer f.upstreams.Release(up)
 
+	if up.MemberPort() != "" {
+		var release func(keep bool)
+		up, release = up.ForMember(s.provider)
+		defer release(true)
+	}
+
 	isProvider := func(p gossip.Place) bool { return p.ID == s.provider }
 	unlisted := s.byMember || (waited >= lookupAfter && !slices.ContainsFunc(up.Providers().Usable(), isProvider))
 	if unlisted && !up.HasOneProvider() {

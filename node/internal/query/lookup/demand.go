@@ -53,6 +53,9 @@ func (t *target) busy() bool { return time.Since(t.widened) < busyLife }
 func (f *Finder) quota(l wire.Lookup) (int, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if l.Peer != "" { // a search for a second match would ask the whole network in vain
+		return 1, f.raised
+	}
 	t := f.target(l)
 	if t == nil || !t.busy() {
 		return MaxProviders, f.raised

@@ -186,7 +186,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				next, err := f.extend(ctx, l, len(found)) // the pause covers any error
 				undecided = len(found) == 0 && errors.Is(err, errDisplaced)
 				wait = min(wait, time.Until(next))
-			case peersOf(s)[found[0].ID].Distance > farRTT: // even the nearest match is far away
+			case l.Peer == "" && peersOf(s)[found[0].ID].Distance > farRTT: // even the nearest match is far away
 				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}

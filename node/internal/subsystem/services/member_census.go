@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/pki"
@@ -25,21 +25,26 @@ const (
 	// The nodes learn of a change together, so each delays its census by up to this much per holder.
 	censusSpread = 4 * time.Millisecond
 
-	// An incomplete census is repeated after a pause that doubles from firstCensusPause. At lastCensusPause, that continues
-	// only while a holder is not verified.
+	// While a holder is not verified, the pause between censuses doubles from firstCensusPause to lastCensusPause.
 	firstCensusPause, lastCensusPause = 250 * time.Millisecond, time.Minute
+
+	// Any other census that has missed members is repeated once, when those have recovered or been declared dead.
+	incompletePause = 10 * time.Second
 )
 
 // A census is what the admissions of the whole network say about the holders of member addresses.
 type census struct {
 	verified idSet // the holders whose addresses it has checked
-	running  idSet
-	complete bool
+	running  idSet // likewise holders
+	asked    idSet // the members that were running, and were not missed
+
+	decided  bool // it has verified every holder
+	complete bool // it has missed no member
 }
 
 // takeCensus collects the admissions of the whole network, and records those that have the address of a holder. That includes
 // members without a role, so that a collision is known as soon as a grant causes it.
-func (s *Services) takeCensus(ctx context.Context, allowLists []config.AllowList, known []admissions.Record) census {
+func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record) census {
 	if s.Self.AwaitRecords(ctx, true) != nil { // a node that has just started first needs its peers
 		return census{}
 	}
@@ -49,7 +54,8 @@ func (s *Services) takeCensus(ctx context.Context, allowLists []config.AllowList
 	var holders []memberaddr.Holder
 	addresses := map[netip.Addr]bool{}
 	for _, list := range allowLists {
-		holders = append(holders, s.holdersOf(list, records)...)
+		// A listed ID can turn out to have expired, which this node must record too.
+		holders = slices.Concat(holders, s.holdersOf(list, known), s.holdersOf(list, records))
 	}
 	for _, h := range holders {
 		addresses[memberaddr.Of(h.ID)] = true
@@ -70,15 +76,19 @@ func (s *Services) takeCensus(ctx context.Context, allowLists []config.AllowList
 // A few members that do not answer make a census incomplete, but leave the holders verified, because several nodes report
 // each absent member. In a large network, there is nearly always one.
 func summarize(found lookup.Admissions, records []admissions.Record, holders []memberaddr.Holder) census {
-	c := census{verified: idSet{}, running: idSet{}, complete: found.Gap == ""}
+	c := census{verified: idSet{}, running: idSet{}, asked: idSet{}, decided: true}
+	c.complete = found.Gap == "" && len(found.Missed) == 0
 	recorded := idSet{}
 	for _, r := range records {
-		recorded[r.Chain.Subject().ID()] = true
+		id := r.Chain.Subject().ID()
+		recorded[id] = true
+		c.asked[id] = c.asked[id] || r.Running
 	}
 
 	// Nobody reports a member that seems to be running, so one that has just died can be missing from the records.
 	unrecorded := map[netip.Addr]pki.ID{}
 	for _, m := range found.Missed {
+		delete(c.asked, m.ID)
 		if !recorded[m.ID] {
 			unrecorded[memberaddr.Of(m.ID)] = m.ID
 		}
@@ -93,9 +103,9 @@ func summarize(found lookup.Admissions, records []admissions.Record, holders []m
 		if (askedOthers || h.Self) && !inDoubt {
 			c.verified[h.ID] = true
 		} else {
-			c.complete = false
+			c.decided = false
 		}
-		c.running[h.ID] = h.Running
+		c.running[h.ID] = c.running[h.ID] || h.Running
 	}
 	return c
 }
@@ -136,11 +146,14 @@ func (c *censusSchedule) begin() {
 }
 
 // end records the outcome of a census, and reports whether to repeat it.
-func (c *censusSchedule) end(complete bool) (repeat bool) {
-	if complete {
+func (c *censusSchedule) end(outcome census) (repeat bool) {
+	switch {
+	case !outcome.decided:
+		c.pause = min(max(firstCensusPause, 2*c.pause), lastCensusPause)
+	case !outcome.complete && c.pause != incompletePause:
+		c.pause = incompletePause
+	default:
 		c.pause = 0
-		return false
 	}
-	c.pause = min(max(firstCensusPause, 2*c.pause), lastCensusPause)
-	return c.pause < lastCensusPause
+	return c.pause > 0
 }

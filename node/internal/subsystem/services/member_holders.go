@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
@@ -15,14 +15,13 @@ import (
 
 // holdersOf returns the members that a list accepts, among those in the records and those that it names. Any valid chain of
 // a member counts, not only its latest, because a nominator could otherwise hide a member behind a chain without roles.
-func (s *Services) holdersOf(list config.AllowList, records []admissions.Record) []memberaddr.Holder {
-	allowed := allow.Of(list)
+func (s *Services) holdersOf(list allow.List, records []admissions.Record) []memberaddr.Holder {
 	holders := map[pki.ID]memberaddr.Holder{}
 	known := map[pki.ID]bool{}
 	for _, r := range records {
 		id := r.Chain.Subject().ID()
 		known[id] = known[id] || r.Used()
-		if !s.accepts(allowed, r.Chain) {
+		if !s.accepts(list, r.Chain) {
 			continue
 		}
 
@@ -39,8 +38,7 @@ func (s *Services) holdersOf(list config.AllowList, records []admissions.Record)
 	}
 
 	// An ID in the list has its address before the node has heard of the member.
-	named, _ := list.IDs()
-	for _, id := range named {
+	for id := range list.IDs() {
 		if _, found := holders[id]; !found && !known[id] {
 			holders[id] = memberaddr.Holder{ID: id}
 		}
@@ -58,7 +56,7 @@ func (s *Services) accepts(list allow.List, chain pki.Chain) bool {
 
 // hashGrants identifies the grants that can give one of the roles in the lists. It changes when a role is given to a member or
 // a token, and when a token with a role is first used.
-func hashGrants(set *roles.Set, lists []config.AllowList) (hash uint64) {
+func hashGrants(set *roles.Set, lists proxy.MemberLists) (hash uint64) {
 	var wanted []string
 	for _, list := range lists {
 		wanted = append(wanted, list.Roles()...)

@@ -22,8 +22,9 @@ import (
 // has seen, and a census adds the others. The node takes one only for a reason, so that an idle forward sends nothing:
 //
 //   - A holder is not verified, because an older member that this node has never seen may have its address.
-//   - The network is larger than the view, and a list or a grant has changed, or the node has reconnected.
-//   - The network is larger than the view, and a client-mode node has used the forward for some time since its last census.
+//   - A server that the last census could not ask has returned, and may know of such a member.
+//   - The network is larger than the view, and a list or a grant has changed.
+//   - The network is larger than the view, and a client-mode node has used the forward since its last census, some time ago.
 //   - An operator tests the forward.
 
 const (
@@ -46,9 +47,9 @@ type memberWatch struct {
 
 	// The other fields are owned by WatchMembers.
 	verified idSet
-	running  idSet // according to the latest census
+	latest   census
 	reasons  censusReasons
-	outdated bool // there may be holders that the latest census has not found
+	outdated bool // there may be members that the latest census has not found
 	schedule censusSchedule
 
 	result   chan census     // nil unless a census is running
@@ -56,12 +57,12 @@ type memberWatch struct {
 	included []chan struct{} // those for the latest one
 }
 
-// censusReasons holds the state whose change can bring holders from beyond the view.
+// censusReasons holds the state whose change can outdate a census.
 type censusReasons struct {
-	lists      []config.AllowList
+	lists      proxy.MemberLists
 	grants     *roles.Set
 	grantsHash uint64
-	connected  bool
+	peers      idSet // in the query order
 }
 
 func newMemberWatch(s *Services) *memberWatch {
@@ -79,8 +80,8 @@ func (s *Services) ForwardsChanged() { chans.TrySend(s.members.wake, struct{}{})
 // that the node does not know. It does not block.
 func (s *Services) NoteMember(chain pki.Chain) {
 	isKnown := (*s.members.holders.Load())[chain.Subject().ID()]
-	accepts := func(list config.AllowList) bool { return s.accepts(allow.Of(list), chain) }
-	if isKnown || !slices.ContainsFunc(s.Forwards.MemberLists(), accepts) {
+	accepts := func(list allow.List) bool { return s.accepts(list, chain) }
+	if isKnown || !slices.ContainsFunc(slices.Collect(maps.Values(s.Forwards.MemberLists())), accepts) {
 		return
 	}
 	s.Loop.Offer(func(now time.Time, m *gossip.Machine) {
@@ -149,7 +150,7 @@ func answer(requests *[]chan struct{}) {
 }
 
 // review assigns the addresses, and begins a census if one is due. It returns when to review them again at the latest.
-func (w *memberWatch) review(ctx context.Context, allowLists []config.AllowList) (wait time.Duration) {
+func (w *memberWatch) review(ctx context.Context, allowLists proxy.MemberLists) (wait time.Duration) {
 	var known admissions.Log
 	var grants *roles.Set
 	var whole bool
@@ -162,14 +163,17 @@ func (w *memberWatch) review(ctx context.Context, allowLists []config.AllowList)
 		return reviewEvery
 	}
 	if whole { // the view is more recent than any census
-		w.running = nil
+		w.latest.running = nil
 	}
 
 	wait = reviewEvery
 	if !w.Forwards.AssignAddresses(w.updateHolders(allowLists, known.Records)) {
 		wait = rebindEvery
 	}
-	w.updateReasons(allowLists, grants)
+	if w.updateReasons(allowLists, grants, whole) {
+		w.outdated = true
+		w.schedule.resetBackoff()
+	}
 	if w.result != nil {
 		return wait
 	}
@@ -177,7 +181,7 @@ func (w *memberWatch) review(ctx context.Context, allowLists []config.AllowList)
 
 	holders := len(*w.holders.Load())
 	if len(w.waiting) == 0 {
-		if needed := len(w.verified) < holders || (w.outdated && !whole); !needed {
+		if needed := len(w.verified) < holders || w.outdated; !needed {
 			return wait
 		}
 		if delay := w.schedule.delay(holders); delay > 0 {
@@ -189,15 +193,15 @@ func (w *memberWatch) review(ctx context.Context, allowLists []config.AllowList)
 }
 
 // updateHolders returns the holders of each list.
-func (w *memberWatch) updateHolders(allowLists []config.AllowList, known []admissions.Record) map[config.AllowList][]memberaddr.Holder {
+func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []admissions.Record) map[config.AllowList][]memberaddr.Holder {
 	previous := *w.holders.Load()
 	all := idSet{}
 	byList := map[config.AllowList][]memberaddr.Holder{}
-	for _, list := range allowLists {
-		holders := w.holdersOf(list, known)
+	for list, parsed := range allowLists {
+		holders := w.holdersOf(parsed, known)
 		for i, h := range holders {
 			holders[i].Verified = w.verified[h.ID]
-			holders[i].Running = h.Running || w.running[h.ID]
+			holders[i].Running = h.Running || w.latest.running[h.ID]
 			all[h.ID] = true
 			if !previous[h.ID] {
 				w.schedule.resetBackoff()
@@ -212,34 +216,34 @@ func (w *memberWatch) updateHolders(allowLists []config.AllowList, known []admis
 	return byList
 }
 
-// updateReasons marks the latest census as outdated if something has changed that can bring new holders.
-func (w *memberWatch) updateReasons(allowLists []config.AllowList, grants *roles.Set) {
+// updateReasons reports whether something has changed that outdates the latest census.
+func (w *memberWatch) updateReasons(allowLists proxy.MemberLists, grants *roles.Set, whole bool) bool {
 	old := w.reasons
-	w.reasons = censusReasons{lists: allowLists, grants: grants, grantsHash: old.grantsHash, connected: len(w.Self.Order()) > 0}
-	listsChanged := !slices.Equal(allowLists, old.lists)
+	w.reasons = censusReasons{lists: allowLists, grants: grants, grantsHash: old.grantsHash, peers: idSet{}}
+	listsChanged := !maps.EqualFunc(allowLists, old.lists, func(_, _ allow.List) bool { return true }) // the keys decide
 	if listsChanged || grants != old.grants {
 		w.reasons.grantsHash = hashGrants(grants, allowLists)
 	}
 
+	unaskedReturned := false
+	for _, p := range w.Self.Order() {
+		w.reasons.peers[p.ID] = true
+		existedThen := w.Self.ChainOf(p.ID).IssuedAt() <= w.schedule.began.Unix()
+		unaskedReturned = unaskedReturned || (existedThen && !old.peers[p.ID] && !w.latest.asked[p.ID])
+	}
+	reconnected := len(old.peers) == 0 && len(w.reasons.peers) > 0
+	if whole { // new holders then appear in the view
+		return reconnected || unaskedReturned
+	}
+
+	// In a large network, many nodes report each member, so the return of one server does not matter.
 	isClient := w.Self.Contact().Mode == pki.Client
-	if isClient && time.Since(w.schedule.began) >= clientCensusEvery && w.inUse() {
-		w.outdated = true
-	}
-
-	reconnected := w.reasons.connected && !old.connected
-	if listsChanged || reconnected || w.reasons.grantsHash != old.grantsHash {
-		w.outdated = true
-		w.schedule.resetBackoff()
-	}
-}
-
-// inUse reports whether a forward on members:PORT has connections, or has just had one.
-func (w *memberWatch) inUse() bool {
-	return slices.ContainsFunc(w.Forwards.Status(), func(f proxy.ForwardStatus) bool { return forMembers(f.Passage) && f.InUse != "" })
+	clientIsDue := isClient && time.Since(w.schedule.began) >= clientCensusEvery && w.Forwards.MembersUsedSince(w.schedule.began)
+	return reconnected || listsChanged || w.reasons.grantsHash != old.grantsHash || clientIsDue
 }
 
 // beginCensus takes a census in the background.
-func (w *memberWatch) beginCensus(ctx context.Context, allowLists []config.AllowList, known []admissions.Record) {
+func (w *memberWatch) beginCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record) {
 	w.outdated = false
 	w.included = w.waiting
 	w.waiting = nil
@@ -253,9 +257,9 @@ func (w *memberWatch) beginCensus(ctx context.Context, allowLists []config.Allow
 // endCensus applies the result of a census. The next review puts it into effect.
 func (w *memberWatch) endCensus(c census) {
 	w.result = nil
-	w.running = c.running
+	w.latest = c
 	maps.Copy(w.verified, c.verified)
-	if repeat := w.schedule.end(c.complete); repeat {
+	if repeat := w.schedule.end(c); repeat {
 		w.outdated = true
 	}
 }

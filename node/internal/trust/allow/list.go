@@ -6,6 +6,8 @@ package allow
 
 import (
 	"errors"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -110,6 +112,9 @@ func (l List) Roles() []string {
 	}
 	return l.roles
 }
+
+// IDs returns the IDs that the list names, in no particular order.
+func (l List) IDs() iter.Seq[pki.ID] { return maps.Keys(l.ids) }
 
 // Accepts returns a clause that names the list's roles, to follow "the allow list" in a denial, or "".
 func (l List) Accepts() string {
