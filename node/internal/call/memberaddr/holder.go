@@ -2,6 +2,7 @@ package memberaddr
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -31,6 +32,9 @@ type Holder struct {
 // Label returns the holder's name, or its short ID if that is not known.
 func (h Holder) Label() string { return cmp.Or(h.Name, h.ID.Short()) }
 
+// Holders holds those of one allow list.
+type Holders map[pki.ID]Holder
+
 // An Assignment is an address and the holders that have it, oldest first. There is at least one.
 type Assignment struct {
 	Address netip.Addr
@@ -42,10 +46,10 @@ func (a Assignment) Contested() bool { return len(a.Holders) > 1 }
 
 // Assign groups holders by address. It omits the addresses that only clients have. Those of running holders come first and
 // otherwise those of older ones, so that a forward at its limit keeps the listeners that are in use.
-func Assign(holders []Holder) []Assignment {
+func Assign(holders Holders) []Assignment {
 	byAge := func(a, b Holder) int { return cmp.Or(cmp.Compare(a.Joined, b.Joined), a.ID.Compare(b.ID)) }
 	byAddress := map[netip.Addr][]Holder{}
-	for _, h := range slices.SortedFunc(slices.Values(holders), byAge) {
+	for _, h := range slices.SortedFunc(maps.Values(holders), byAge) {
 		address := Of(h.ID)
 		byAddress[address] = append(byAddress[address], h)
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -35,7 +36,8 @@ type memberPorts struct {
 	listeners *listenerSet
 
 	mu        sync.Mutex
-	list      config.AllowList // from which addresses was assigned; not set before the first assignment
+	rule      config.Passage     // of the latest assignment, if there was one
+	holders   memberaddr.Holders // likewise
 	addresses map[netip.Addr]*memberPort
 	excess    []memberaddr.Assignment // beyond memberaddr.MaxListeners
 	assigned  chan struct{}           // closed and replaced by each assignment
@@ -99,12 +101,12 @@ func (f *Forwards) MemberLists() MemberLists {
 
 // AssignAddresses gives the forwards on members:PORT the holders of their allow lists. It reports false if an address
 // could not be bound, which the next call tries again. Calls must not overlap.
-func (f *Forwards) AssignAddresses(holders map[config.AllowList][]memberaddr.Holder) (bound bool) {
+func (f *Forwards) AssignAddresses(holders map[config.AllowList]memberaddr.Holders) (bound bool) {
 	bound = true
 	for _, e := range *f.entries.Load() {
 		rule := e.upstreams.Current().Passage
 		if ofList, known := holders[rule.Allow]; known && e.port.members != nil {
-			bound = e.port.members.assign(rule, memberaddr.Assign(ofList)) && bound
+			bound = e.port.members.assign(rule, ofList) && bound
 		}
 	}
 	return bound
@@ -122,13 +124,18 @@ func (m *memberPorts) usedSince(since time.Time) bool {
 }
 
 // assign replaces the addresses, and reports whether all of them could be bound.
-func (m *memberPorts) assign(rule config.Passage, all []memberaddr.Assignment) (bound bool) {
+func (m *memberPorts) assign(rule config.Passage, holders memberaddr.Holders) (bound bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if rule == m.rule && maps.Equal(holders, m.holders) {
+		return m.bind()
+	}
+	m.rule = rule
+	m.holders = holders
 
 	// Without the option local, the node's own address is left to its server.
 	isServed := func(a memberaddr.Assignment) bool { return rule.Local || a.Contested() || !a.Holders[0].Self }
-	all = lists.Filter(all, isServed)
+	all := lists.Filter(memberaddr.Assign(holders), isServed)
 	count := min(len(all), memberaddr.MaxListeners)
 
 	previous := m.addresses
@@ -140,7 +147,6 @@ func (m *memberPorts) assign(rule config.Passage, all []memberaddr.Assignment) (
 		}
 	}
 	m.excess = all[count:]
-	m.list = rule.Allow
 	close(m.assigned)
 	m.assigned = make(chan struct{})
 
@@ -285,7 +291,7 @@ func (m *memberPorts) holderOf(address netip.Addr, list config.AllowList) (_ pki
 	defer m.mu.Unlock()
 
 	switch p := m.addresses[address]; {
-	case m.list != list:
+	case m.rule.Allow != list:
 		return pki.ID{}, m.assigned, nil
 	case p == nil || p.Contested():
 		return pki.ID{}, nil, status.Errorf(codes.Unavailable, "the address %s leads to no member", address)

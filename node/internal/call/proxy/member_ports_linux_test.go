@@ -14,9 +14,10 @@ import (
 
 // BenchmarkMemberListeners reports the heap and the stacks that the most listeners of one forward hold.
 func BenchmarkMemberListeners(b *testing.B) {
-	var holders []memberaddr.Holder
+	holders := memberaddr.Holders{}
 	for i := range memberaddr.MaxListeners {
-		holders = append(holders, memberaddr.Holder{ID: testutil.Identity(fmt.Sprint(i)).ID()})
+		id := testutil.Identity(fmt.Sprint(i)).ID()
+		holders[id] = memberaddr.Holder{ID: id}
 	}
 	inUse := func() float64 {
 		var stats runtime.MemStats
@@ -30,7 +31,7 @@ func BenchmarkMemberListeners(b *testing.B) {
 		before := inUse()
 		first := testutil.Must(memberaddr.Reserve("0", net.Listen))
 		m := newMemberPorts("members:0", first, ForwardsConfig{Listen: net.Listen, Handover: new(handover.Set)})
-		if !m.assign(config.Passage{}, memberaddr.Assign(holders)) {
+		if !m.assign(config.Passage{}, holders) {
 			b.Fatal("an address could not be bound")
 		}
 		most = max(most, inUse()-before)

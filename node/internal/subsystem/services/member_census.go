@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -51,11 +52,11 @@ func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists,
 	found := s.Census(ctx)
 	records := slices.Concat(known, found.Records)
 
-	var holders []memberaddr.Holder
+	holders := memberaddr.Holders{}
 	addresses := map[netip.Addr]bool{}
 	for _, list := range allowLists {
-		// A listed ID can turn out to have expired, which this node must record too.
-		holders = slices.Concat(holders, s.holdersOf(list, known), s.holdersOf(list, records))
+		maps.Copy(holders, s.holdersOf(list, known)) // a listed ID can turn out to have expired, which the node must record too
+		maps.Copy(holders, s.holdersOf(list, records))
 	}
 	for _, h := range holders {
 		addresses[memberaddr.Of(h.ID)] = true
@@ -75,7 +76,7 @@ func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists,
 //
 // A few members that do not answer make a census incomplete, but leave the holders verified, because several nodes report
 // each absent member. In a large network, there is nearly always one.
-func summarize(found lookup.Admissions, records []admissions.Record, holders []memberaddr.Holder) census {
+func summarize(found lookup.Admissions, records []admissions.Record, holders memberaddr.Holders) census {
 	c := census{verified: idSet{}, running: idSet{}, asked: idSet{}, decided: true}
 	c.complete = found.Gap == "" && len(found.Missed) == 0
 	recorded := idSet{}
@@ -105,7 +106,7 @@ func summarize(found lookup.Admissions, records []admissions.Record, holders []m
 		} else {
 			c.decided = false
 		}
-		c.running[h.ID] = c.running[h.ID] || h.Running
+		c.running[h.ID] = h.Running
 	}
 	return c
 }

@@ -2,7 +2,6 @@ package services
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
@@ -15,8 +14,8 @@ import (
 
 // holdersOf returns the members that a list accepts, among those in the records and those that it names. Any valid chain of
 // a member counts, not only its latest, because a nominator could otherwise hide a member behind a chain without roles.
-func (s *Services) holdersOf(list allow.List, records []admissions.Record) []memberaddr.Holder {
-	holders := map[pki.ID]memberaddr.Holder{}
+func (s *Services) holdersOf(list allow.List, records []admissions.Record) memberaddr.Holders {
+	holders := memberaddr.Holders{}
 	known := map[pki.ID]bool{}
 	for _, r := range records {
 		id := r.Chain.Subject().ID()
@@ -43,7 +42,7 @@ func (s *Services) holdersOf(list allow.List, records []admissions.Record) []mem
 			holders[id] = memberaddr.Holder{ID: id}
 		}
 	}
-	return slices.Collect(maps.Values(holders))
+	return holders
 }
 
 // accepts reports whether a list accepts the owner of a chain, which must be neither evicted nor expired. While the node

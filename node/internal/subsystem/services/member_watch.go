@@ -193,17 +193,18 @@ func (w *memberWatch) review(ctx context.Context, allowLists proxy.MemberLists) 
 }
 
 // updateHolders returns the holders of each list.
-func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []admissions.Record) map[config.AllowList][]memberaddr.Holder {
+func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []admissions.Record) map[config.AllowList]memberaddr.Holders {
 	previous := *w.holders.Load()
 	all := idSet{}
-	byList := map[config.AllowList][]memberaddr.Holder{}
+	byList := map[config.AllowList]memberaddr.Holders{}
 	for list, parsed := range allowLists {
 		holders := w.holdersOf(parsed, known)
-		for i, h := range holders {
-			holders[i].Verified = w.verified[h.ID]
-			holders[i].Running = h.Running || w.latest.running[h.ID]
-			all[h.ID] = true
-			if !previous[h.ID] {
+		for id, h := range holders {
+			h.Verified = w.verified[id]
+			h.Running = h.Running || w.latest.running[id]
+			holders[id] = h
+			all[id] = true
+			if !previous[id] {
 				w.schedule.resetBackoff()
 			}
 		}
