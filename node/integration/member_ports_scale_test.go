@@ -66,9 +66,7 @@ func TestAddressesBeyondTheView(t *testing.T) {
 		// Once nothing changes, nobody asks the network, even with an open session.
 		c.openSession(callers[0], promoted)
 		c.advance(20 * time.Second)
-		if rate := c.idleRates(70*time.Second, append(callers, client))["Query"]; rate > 0 {
-			c.t.Errorf("the idle callers send %.3f queries per second, want none", rate)
-		}
+		c.expectNoQueries(70 * time.Second)
 	}, func(tn *testNode) { tn.cfg.View.Size = viewSize })
 }
 
@@ -82,7 +80,8 @@ func TestIdleCostOfAForwardToMembers(t *testing.T) {
 		id := dead.ID()
 		dead.kill()
 		c.nameAt(caller, id)
-		c.advance(10 * time.Minute)
+		c.advance(time.Minute)
+		c.expectNoQueries(15 * time.Minute)
 		forMembers := c.idleRates(20*time.Minute, []*testNode{caller})
 
 		caller.cfg.Forwards = slices.Clone(caller.cfg.Forwards)
@@ -91,8 +90,8 @@ func TestIdleCostOfAForwardToMembers(t *testing.T) {
 		plain := c.idleRates(20*time.Minute, []*testNode{caller})
 
 		t.Logf("%.0f bytes per second, and %.0f with a plain forward", forMembers["bytes"], plain["bytes"])
-		if forMembers["Query"] > 0 || forMembers["bytes"] > 1.1*plain["bytes"] {
-			c.t.Errorf("got the rates %v, want no queries, and no more bytes than with a plain forward: %v", forMembers, plain)
+		if forMembers["bytes"] > 1.1*plain["bytes"] {
+			c.t.Errorf("got the rates %v, want no more bytes than with a plain forward: %v", forMembers, plain)
 		}
 	})
 }

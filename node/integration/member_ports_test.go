@@ -3,6 +3,7 @@ package integration
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -21,6 +23,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport/memnet"
@@ -46,6 +50,7 @@ type cluster struct {
 	nodes     []*testNode
 	loopbacks map[*testNode]*memnet.Network
 	common    []func(*testNode)
+	queries   queryCounter
 }
 
 // runCluster runs f on a cluster that has only its founder. Every node gets the changes in common.
@@ -53,7 +58,7 @@ func runCluster(t *testing.T, f func(c *cluster), common ...func(*testNode)) {
 	t.Helper()
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		c := &cluster{testNetwork: nw, loopbacks: map[*testNode]*memnet.Network{}}
-		c.common = slices.Concat(common, []func(*testNode){c.withLoopback})
+		c.common = slices.Concat(common, []func(*testNode){c.withLoopback, c.countQueries})
 		c.founder = nw.startFounder(c.common...)
 		c.nodes = []*testNode{c.founder}
 		defer func() {
@@ -80,6 +85,30 @@ func (c *cluster) withLoopback(tn *testNode) {
 			return loopback.Host("127.0.0.1").Dial(ctx, address)
 		}
 		return dial(ctx, address)
+	}
+}
+
+// A queryCounter is a source of randomness that counts the IDs drawn from it, one for each query or lookup.
+type queryCounter struct{ atomic.Int64 }
+
+func (q *queryCounter) Read(b []byte) (int, error) {
+	if len(b) == len(engine.ID{}) {
+		q.Add(1)
+	}
+	return rand.Read(b)
+}
+
+func (c *cluster) countQueries(tn *testNode) {
+	tn.editOptions = func(o *instance.Options) { o.Random = &c.queries }
+}
+
+// expectNoQueries advances time, and checks that no node starts a query meanwhile.
+func (c *cluster) expectNoQueries(period time.Duration) {
+	c.t.Helper()
+	before := c.queries.Load()
+	c.advance(period)
+	if during := c.queries.Load() - before; before == 0 || during > 0 {
+		c.t.Errorf("got %d queries at first and %d while idle, want some and none", before, during)
 	}
 }
 
@@ -419,9 +448,7 @@ func TestExpiredMemberHasNoAddress(t *testing.T) {
 		caller.allowOnly(expired.String())
 		c.settle()
 		c.expectNoListener("after the expiry", caller, expired)
-		if rate := c.idleRates(time.Minute, []*testNode{caller})["Query"]; rate > 0 {
-			c.t.Errorf("got %.2f queries per second, want none", rate)
-		}
+		c.expectNoQueries(time.Minute)
 	})
 }
 
