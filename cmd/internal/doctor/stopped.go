@@ -139,11 +139,12 @@ func (d *doctor) checkFree(setting, address string) {
 		return
 	}
 	hint := fmt.Sprintf("set %s to a different address; see g2g help config", setting)
-	if admin.AddressInUse(err) && (config.Passage{Address: address}).MemberPort() != "" {
+	switch forMembers := (config.Passage{Address: address}).MemberPort() != ""; {
+	case admin.AddressInUse(err) && forMembers:
 		hint = "change the server's address and restart it, before you start the node"
-	} else if admin.AddressInUse(err) {
+	case admin.AddressInUse(err):
 		hint = "stop the process that is using the port, or choose a different port for " + setting
-	} else if errors.Is(err, syscall.ENOENT) {
+	case errors.Is(err, syscall.ENOENT):
 		hint = "create the socket's directory, or " + hint
 	}
 	d.problem("ports", hint, "%s: %v", setting, err)
