@@ -51,7 +51,13 @@ func TestAddressesBeyondTheView(t *testing.T) {
 		expectReachable(pod, callers...)
 		if waitsForClient := testenv.ByTier(false, false, true); waitsForClient {
 			session := c.openSession(client, promoted)
-			c.awaitReach(12*time.Minute, client, pod)
+			c.advance(time.Minute)
+			before := c.queries.Load()
+			c.advance(11 * time.Minute)
+			if c.queries.Load() == before {
+				c.t.Error("the client has not asked the network again")
+			}
+			c.awaitReach(time.Second, client, pod)
 			_ = session.Close()
 		}
 		if unseen == 0 {
