@@ -413,7 +413,7 @@ func TestExpiringMembershipIsReported(t *testing.T) {
 	p.Self.Chain = []*adminpb.ChainLink{{Subject: clitest.FakeID(1), TokenId: "00000000000000cc"}}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{p}})
 	got := run(t, "", nil, "status", "--dir", f.Dir)
-	if !strings.Contains(got.out, "member until  2023-12-15T22:13:22Z (in 31d00h), granted by standing token 00000000000000cc\n") {
+	if !strings.Contains(got.out, "member until    2023-12-15T22:13:22Z (in 31d00h), granted by standing token 00000000000000cc\n") {
 		t.Errorf("status does not show when the membership ends: %+v", got)
 	}
 	check := func(want int, text string) {

@@ -73,7 +73,8 @@ func TestSnapshotOf(t *testing.T) {
 	got := snapshotOf(w.picture(t))
 	wantMessage(t, got.GetSelf(), &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Network: w.genesis.Network().String(), NetworkName: "testnet", Mode: "server",
-		Version: "v0.1.0", UptimeMs: 3_601_000, GossipAddress: "[::]:7401", RegisterAddress: "[::]:7402",
+		MemberAddress: memberaddr.Of(w.ada.ID()).String(),
+		Version:       "v0.1.0", UptimeMs: 3_601_000, GossipAddress: "[::]:7401", RegisterAddress: "[::]:7402",
 		AdminAddress: "/a/admin.sock", Advertised: []string{"10.0.0.1:7401"}, Observed: []string{"10.0.0.1"},
 		LimitMs: 10_000, LimitN: 1, MeanMs: 1.5, SdMs: 1, Stretch: 2.5, FloorMs: 2000,
 		Leaf:      &adminpb.Leaf{Epoch: 5, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, Fingerprint: noFingerprint},
@@ -117,7 +118,8 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 	got := snapshotOf(w.bare())
 	wantMessage(t, got, &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", UptimeMs: 1000,
-		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
+		MemberAddress: memberaddr.Of(w.ada.ID()).String(),
+		Pid:           count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
 	}})
 }
 

@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"math"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -21,26 +22,27 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"state": func(a, b api.PeerView) int {
 		return slices.Index(api.States, a.State) - slices.Index(api.States, b.State)
 	},
-	"age":           func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
-	"sequence":      func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
-	"data_sync":     func(a, b api.PeerView) int { return cmp.Compare(a.DataSync, b.DataSync) },
-	"divergence":    func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
-	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
-	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
-	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0 (not in the order) wraps around and sorts last
-	"latency":       func(a, b api.PeerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
-	"median":        func(a, b api.PeerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
-	"p99":           func(a, b api.PeerView) int { return compareKnown(a.P99MS, b.P99MS) },
-	"depth":         func(a, b api.PeerView) int { return cmp.Compare(a.Depth, b.Depth) },
-	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
-	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
-	"addresses":     func(a, b api.PeerView) int { return slices.Compare(a.Addresses, b.Addresses) },
-	"release":       compareReleases,
-	"roles":         func(a, b api.PeerView) int { return slices.Compare(a.Roles, b.Roles) },
-	"seeds":         func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
-	"tags":          func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
-	"via":           func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },
-	"via_reason":    func(a, b api.PeerView) int { return cmp.Compare(a.ViaReason, b.ViaReason) },
+	"age":            func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
+	"sequence":       func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
+	"data_sync":      func(a, b api.PeerView) int { return cmp.Compare(a.DataSync, b.DataSync) },
+	"divergence":     func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
+	"epoch":          func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
+	"group":          func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
+	"position":       func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0 (not in the order) wraps around and sorts last
+	"latency":        func(a, b api.PeerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
+	"median":         func(a, b api.PeerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
+	"p99":            func(a, b api.PeerView) int { return compareKnown(a.P99MS, b.P99MS) },
+	"depth":          func(a, b api.PeerView) int { return cmp.Compare(a.Depth, b.Depth) },
+	"first_seen":     func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
+	"last_exchange":  func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
+	"addresses":      func(a, b api.PeerView) int { return slices.Compare(a.Addresses, b.Addresses) },
+	"member_address": compareMemberAddresses,
+	"release":        compareReleases,
+	"roles":          func(a, b api.PeerView) int { return slices.Compare(a.Roles, b.Roles) },
+	"seeds":          func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
+	"tags":           func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
+	"via":            func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },
+	"via_reason":     func(a, b api.PeerView) int { return cmp.Compare(a.ViaReason, b.ViaReason) },
 }
 
 // sortAliases maps abbreviated column headings to their sort keys.
@@ -62,6 +64,13 @@ func compareReleases(a, b api.PeerView) int {
 		return 1
 	}
 	return cmp.Compare(a.Release, b.Release)
+}
+
+// compareMemberAddresses sorts numerically. An unknown address comes first.
+func compareMemberAddresses(a, b api.PeerView) int {
+	addressA, _ := netip.ParseAddr(a.MemberAddress)
+	addressB, _ := netip.ParseAddr(b.MemberAddress)
+	return addressA.Compare(addressB)
 }
 
 // compareKnown sorts nil last.
