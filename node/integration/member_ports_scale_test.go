@@ -1,11 +1,15 @@
 package integration
 
 import (
+	"encoding/binary"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -100,4 +104,48 @@ func TestIdleCostOfAForwardToMembers(t *testing.T) {
 			c.t.Errorf("got the rates %v, want no more bytes than with a plain forward: %v", forMembers, plain)
 		}
 	})
+}
+
+// One server that has seen the older member is enough, although each reports only a share of the absent members otherwise.
+func TestOneWitnessRevealsACollision(t *testing.T) {
+	testenv.Long(t)
+	runCluster(t, func(c *cluster) {
+		older := c.joinHolder(withSeed(olderSeed))
+		shared, chain := older.ID(), older.parts.Self.Member().Chain().Hash()
+		older.stop()
+		c.advance(10 * time.Minute)
+
+		const servers = 16
+		for range servers {
+			c.join()
+		}
+		record := admissions.Record{Chain: c.founder.admissionOf(shared).Chain, Seen: 1}
+		c.joinHolder(withSeed(twinSeed))
+		caller := c.join()
+		c.settle()
+		c.founder.kill()
+		c.advance(rejoinTimeout)
+
+		// Give the record to a server whose share does not include it. That holds for more than half of them.
+		running := uint64(len(c.nodes) - 2)
+		i := slices.IndexFunc(c.nodes[2:], func(tn *testNode) bool {
+			return tn != caller && (tn.ID().Prefix()^binary.BigEndian.Uint64(chain[:]))%running >= 8
+		})
+		witness := c.nodes[2+max(i, 0)]
+		testutil.NoError(c.t, witness.parts.Loop.Do(c.t.Context(), func(now time.Time, m *gossip.Machine) {
+			m.RecordAdmissions(now, []admissions.Record{record})
+		}))
+
+		calling(caller)
+		caller.reload(caller.cfg)
+		c.expectNobody("with one witness", caller, shared)
+	})
+}
+
+// admissionOf returns a node's record of a member's admission.
+func (tn *testNode) admissionOf(id pki.ID) (record admissions.Record) {
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(now time.Time, m *gossip.Machine) {
+		record = m.Namesakes(now, id.String())[0]
+	}))
+	return record
 }

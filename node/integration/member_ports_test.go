@@ -306,7 +306,7 @@ func TestEachAddressLeadsToItsMember(t *testing.T) {
 		c.expectAnswer("after a reload", session, b)
 		c.expectNoListener("without local", a, a.ID())
 
-		// No other member stands in for one that is down.
+		// No other member replaces one that is down.
 		id := b.ID()
 		b.kill()
 		c.expectNobody("while the member is dead", a, id)

@@ -24,6 +24,9 @@ const (
 	// MaxSubjects limits Lookup.Subjects, for the same reason.
 	MaxSubjects = 400
 
+	// MaxRivalsOf limits Lookup.RivalsOf, which then takes about half of a request.
+	MaxRivalsOf = 1024
+
 	maxPeerText  = 128
 	maxRecordAge = 365 * 24 * time.Hour
 )
@@ -52,6 +55,10 @@ type Lookup struct {
 
 	// Sender is the member record of a server that announces itself with a lookup of admissions. It is not verified.
 	Sender pki.Envelope
+
+	// RivalsOf asks each node for the admissions of all other members that have the member address of one of these. A node
+	// otherwise reports only a share of the members that it knows.
+	RivalsOf []pki.ID
 }
 
 // A Version identifies a member record.
@@ -70,6 +77,8 @@ func (l Lookup) Check() error {
 		return fmt.Errorf("too many known members: %d (limit %d)", len(l.Known), MaxKnown)
 	case len(l.Subjects) > MaxSubjects:
 		return fmt.Errorf("too many nodes and tokens: %d (limit %d)", len(l.Subjects), MaxSubjects)
+	case len(l.RivalsOf) > MaxRivalsOf:
+		return fmt.Errorf("too many member addresses: %d (limit %d)", len(l.RivalsOf), MaxRivalsOf)
 	case l.Role != "" && pki.CheckName(l.Role) != nil:
 		return fmt.Errorf("role %w", pki.CheckName(l.Role))
 	case service != "" && pki.CheckServiceName(service) != nil:
@@ -90,6 +99,7 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 	if len(l.Sender.Payload) > 0 {
 		pb.Sender = Envelope(l.Sender)
 	}
+	pb.RivalsOf = lists.Map(l.RivalsOf, func(id pki.ID) []byte { return id[:] })
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	pb.Known = lists.Map(l.Known, func(v Version) *gossippb.RecordVersion {
 		return &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence}
@@ -125,6 +135,12 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 		return l, fmt.Errorf("a node or token ID cannot be %d bytes long", len(through))
 	}
 
+	for _, id := range pb.GetRivalsOf() {
+		if len(id) != len(pki.ID{}) {
+			return l, fmt.Errorf("a node ID cannot be %d bytes long", len(id))
+		}
+		l.RivalsOf = append(l.RivalsOf, pki.ID(id))
+	}
 	if pb.GetSender() != nil {
 		if l.Sender, err = ParseEnvelope(pb.GetSender()); err != nil {
 			return l, err

@@ -33,6 +33,7 @@ func TestLookupRoundTrip(t *testing.T) {
 		{Peer: "oak", Signed: true, Known: known},
 		{Service: "pkg.Search", Tags: []string{"a=b"}},
 		{Admissions: true, Subjects: make([]uint64, MaxSubjects)},
+		{Admissions: true, RivalsOf: make([]pki.ID, MaxRivalsOf)},
 		{Admissions: true, Sender: testutil.Must(testutil.Identity("oak").Seal(pki.DomainContact, pki.NetworkID{}, []byte("record")))},
 	} {
 		payload := testutil.Must(EncodeLookup(l))
@@ -43,6 +44,7 @@ func TestLookupRoundTrip(t *testing.T) {
 	for _, l := range []Lookup{
 		{Peer: strings.Repeat("a", 129)}, // one byte more than maxPeerText
 		{Service: "a b"},
+		{RivalsOf: make([]pki.ID, MaxRivalsOf+1)},
 		{Tags: []string{"b=1", "a=1"}}, // not sorted
 		{Known: append(known, Version{})},
 		{Subjects: make([]uint64, MaxSubjects+1)},

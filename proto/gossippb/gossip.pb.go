@@ -4483,7 +4483,10 @@ type LookupRequest struct {
 	// evicted, and to report the servers that it saw join but never run as lost. A node may ignore it.
 	Diagnose bool `protobuf:"varint,12,opt,name=diagnose,proto3" json:"diagnose,omitempty"`
 	// With `admissions`, the signed member record of the originator, which announces itself. A node may ignore it.
-	Sender        *Envelope `protobuf:"bytes,13,opt,name=sender,proto3" json:"sender,omitempty"`
+	Sender *Envelope `protobuf:"bytes,13,opt,name=sender,proto3" json:"sender,omitempty"`
+	// With `admissions`, up to 1024 node IDs. A node reports every other member that it knows to have the
+	// member address of one of them. A node may ignore it.
+	RivalsOf      [][]byte `protobuf:"bytes,14,rep,name=rivals_of,json=rivalsOf,proto3" json:"rivals_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4605,6 +4608,13 @@ func (x *LookupRequest) GetDiagnose() bool {
 func (x *LookupRequest) GetSender() *Envelope {
 	if x != nil {
 		return x.Sender
+	}
+	return nil
+}
+
+func (x *LookupRequest) GetRivalsOf() [][]byte {
+	if x != nil {
+		return x.RivalsOf
 	}
 	return nil
 }
@@ -5464,7 +5474,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06missed\x18\x03 \x01(\rR\x06missed\x12\x18\n" +
-	"\aexcused\x18\x04 \x01(\bR\aexcused\"\x91\x03\n" +
+	"\aexcused\x18\x04 \x01(\bR\aexcused\"\xae\x03\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -5481,7 +5491,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	" \x01(\tR\x04role\x12\x12\n" +
 	"\x04lost\x18\v \x01(\bR\x04lost\x12\x1a\n" +
 	"\bdiagnose\x18\f \x01(\bR\bdiagnose\x12/\n" +
-	"\x06sender\x18\r \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\x06sender\"\xb3\x03\n" +
+	"\x06sender\x18\r \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\x06sender\x12\x1b\n" +
+	"\trivals_of\x18\x0e \x03(\fR\brivalsOf\"\xb3\x03\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +

@@ -28,7 +28,7 @@ func Verdict(checks []Check) string {
 	return checks[0].String() + "; it also fails for " + strings.Join(others, ", ")
 }
 
-// memberAdvice is like advice for a forward on members:PORT, where no member can stand in for another.
+// memberAdvice is like advice for a forward on members:PORT, where no member can replace another.
 func (c Check) memberAdvice(self string, forward *adminpb.ProxyRule) string {
 	switch {
 	case c.Reason == reason.Collision:

@@ -38,6 +38,17 @@ func Of(id pki.ID) netip.Addr {
 	return netip.AddrFrom4(ip)
 }
 
+// Rivals returns a test for the members that have the address of one of ids, without being among them.
+func Rivals(ids []pki.ID) func(pki.ID) bool {
+	given := map[pki.ID]bool{}
+	addresses := map[netip.Addr]bool{}
+	for _, id := range ids {
+		given[id] = true
+		addresses[Of(id)] = true
+	}
+	return func(id pki.ID) bool { return addresses[Of(id)] && !given[id] }
+}
+
 // Dialer returns a function that opens TCP connections from source.
 func Dialer(source netip.Addr) func(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: source.AsSlice()}, Control: deferPortChoice}

@@ -133,11 +133,14 @@ func PortKey(rule config.Passage) string { return handover.Key(rule.Address, rul
 // open takes the inherited listener of a rule, or binds its address.
 func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
 	p := &port{key: PortKey(rule), gate: newGate(f.config.Log.With("listen", rule.Address))}
-	if p.listener = f.config.Handover.TakeListener(p.key); p.listener == nil {
-		if p.listener, err = f.config.Listen("tcp", rule.Address); err != nil {
-			return nil, err
-		}
+	p.listener = f.config.Handover.TakeListener(p.key)
+	if p.listener == nil {
+		p.listener, err = f.config.Listen("tcp", rule.Address)
 	}
+	if err != nil {
+		return nil, err
+	}
+
 	if rule.MemberPort() != "" {
 		p.members = newMemberPorts(p.key, p.listener, f.config)
 		p.listener = p.members.listeners

@@ -82,7 +82,7 @@ func (s *listenerSet) retain(wanted func(netip.Addr) bool) {
 	}
 }
 
-// release empties the set for good, and passes each listener to take, which must close it. Accept still returns the
+// release empties the set permanently, and passes each listener to take, which must close it. Accept still returns the
 // connections that were already accepted.
 func (s *listenerSet) release(take func(netip.Addr, net.Listener)) {
 	s.mu.Lock()

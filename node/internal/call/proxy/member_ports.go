@@ -155,8 +155,9 @@ func (m *memberPorts) bind() (bound bool) {
 		if !wanted(address) || m.listeners.has(address) {
 			continue
 		}
-		var l net.Listener
-		if l, p.bindErr = m.listen("tcp", netip.AddrPortFrom(address, m.port).String()); p.bindErr != nil {
+		l, err := m.listen("tcp", netip.AddrPortFrom(address, m.port).String())
+		p.bindErr = err
+		if err != nil {
 			bound = false
 			continue
 		}

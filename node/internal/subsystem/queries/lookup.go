@@ -151,10 +151,10 @@ func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64
 	return q.admissions(ctx, wire.Lookup{Peer: peer, Subjects: subjects})
 }
 
-// Census is like Admissions for all members. A server also announces itself, because the members beyond its view would not
-// hear of it otherwise.
-func (q *Queries) Census(ctx context.Context) lookup.Admissions {
-	var l wire.Lookup
+// Census is like Admissions for all members; see [wire.Lookup.RivalsOf] for rivalsOf. A server also announces itself,
+// because the members beyond its view would not hear of it otherwise.
+func (q *Queries) Census(ctx context.Context, rivalsOf []pki.ID) lookup.Admissions {
+	l := wire.Lookup{RivalsOf: rivalsOf}
 	if own := q.Self.Contact(); own.Mode == pki.Server {
 		l.Sender = own.Sealed
 	}

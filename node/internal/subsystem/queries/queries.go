@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
@@ -92,6 +93,7 @@ func New(cfg Config) (*Queries, error) {
 	directory.RolesOf = q.Self.RolesOf
 	directory.Examine = q.Examine
 	directory.Announced = q.announced
+	directory.Rivals = memberaddr.Rivals
 	directory.Restored = !q.Dir.RestoredAt().IsZero()
 	q.Engine = engine.New(engine.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,

@@ -39,17 +39,18 @@ type census struct {
 	running  idSet // likewise holders
 	asked    idSet // the members that were running, and were not missed
 
-	decided  bool // it has verified every holder
+	decided  bool // it has verified every holder that it has checked
 	complete bool // it has missed no member
 }
 
 // takeCensus collects the admissions of the whole network, and records those that have the address of a holder. That includes
-// members without a role, so that a collision is known as soon as a grant causes it.
-func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record) census {
+// members without a role, so that a collision is known as soon as a grant causes it. It can verify only the holders in
+// checked, whose rivals it asks for.
+func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record, checked []pki.ID) census {
 	if s.Self.AwaitRecords(ctx, true) != nil { // a node that has just started first needs its peers
 		return census{}
 	}
-	found := s.Census(ctx)
+	found := s.Census(ctx, checked)
 	records := slices.Concat(known, found.Records)
 
 	holders := memberaddr.Holders{}
@@ -69,14 +70,14 @@ func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists,
 	if s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { m.RecordAdmissions(now, relevant) }) != nil {
 		return census{}
 	}
-	return summarize(found, records, holders)
+	return summarize(found, records, holders, checked)
 }
 
 // summarize returns the outcome of a census. Records holds those that the node knew, and those that it has found.
 //
 // A few members that do not answer make a census incomplete, but leave the holders verified, because several nodes report
 // each absent member. In a large network, there is nearly always one.
-func summarize(found lookup.Admissions, records []admissions.Record, holders memberaddr.Holders) census {
+func summarize(found lookup.Admissions, records []admissions.Record, holders memberaddr.Holders, checked []pki.ID) census {
 	c := census{verified: idSet{}, running: idSet{}, asked: idSet{}, decided: true}
 	c.complete = found.Gap == "" && len(found.Missed) == 0
 	recorded := idSet{}
@@ -86,7 +87,7 @@ func summarize(found lookup.Admissions, records []admissions.Record, holders mem
 		c.asked[id] = c.asked[id] || r.Running
 	}
 
-	// Nobody reports a member that seems to be running, so one that has just died can be missing from the records.
+	// A node of release 0.8 does not report a member that seems to be running, so one that has just died can be missing.
 	unrecorded := map[netip.Addr]pki.ID{}
 	for _, m := range found.Missed {
 		delete(c.asked, m.ID)
@@ -96,17 +97,19 @@ func summarize(found lookup.Admissions, records []admissions.Record, holders mem
 	}
 
 	askedOthers := found.Reached > 1
-	for _, h := range holders {
-		rival, hasRival := unrecorded[memberaddr.Of(h.ID)]
-		inDoubt := hasRival && rival != h.ID
+	for _, id := range checked {
+		rival, hasRival := unrecorded[memberaddr.Of(id)]
+		inDoubt := hasRival && rival != id
 
 		// The first server of a cluster has nobody to ask, and needs its own address.
-		if (askedOthers || h.Self) && !inDoubt {
-			c.verified[h.ID] = true
+		if (askedOthers || holders[id].Self) && !inDoubt {
+			c.verified[id] = true
 		} else {
 			c.decided = false
 		}
-		c.running[h.ID] = h.Running
+	}
+	for id, h := range holders {
+		c.running[id] = h.Running
 	}
 	return c
 }

@@ -22,7 +22,7 @@ func TestMissedMemberKeepsItsAddressUnverified(t *testing.T) {
 	}
 
 	found := lookup.Admissions{Reached: 3, Missed: []fanout.Member{{ID: missed}}}
-	got := summarize(found, nil, memberaddr.Holders{twin: {ID: twin}, other: {ID: other}})
+	got := summarize(found, nil, memberaddr.Holders{twin: {ID: twin}, other: {ID: other}}, []pki.ID{twin, other})
 	if got.verified[twin] || !got.verified[other] || got.decided {
 		t.Errorf("got %+v, want only the holder with another address verified", got)
 	}

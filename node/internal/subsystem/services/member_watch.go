@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -177,9 +178,15 @@ func (w *memberWatch) review(ctx context.Context, allowLists proxy.MemberLists) 
 	if w.result != nil {
 		return wait
 	}
+
+	// A census does not verify the holders that it has just found, so an operator waits for one more.
+	holders := len(*w.holders.Load())
+	if foundMore := w.latest.decided && len(w.verified) < holders; foundMore {
+		w.waiting = append(w.waiting, w.included...)
+		w.included = nil
+	}
 	answer(&w.included)
 
-	holders := len(*w.holders.Load())
 	if len(w.waiting) == 0 {
 		if needed := len(w.verified) < holders || w.outdated; !needed {
 			return wait
@@ -250,9 +257,24 @@ func (w *memberWatch) beginCensus(ctx context.Context, allowLists proxy.MemberLi
 	w.waiting = nil
 	w.schedule.begin()
 
+	checked := w.holdersToCheck()
 	result := make(chan census, 1)
 	w.result = result
-	w.Loop.Go(func() { result <- w.takeCensus(ctx, allowLists, known) })
+	w.Loop.Go(func() { result <- w.takeCensus(ctx, allowLists, known, checked) })
+}
+
+// holdersToCheck returns as many holders as one census can check, beginning with those that are not verified.
+func (w *memberWatch) holdersToCheck() []pki.ID {
+	var unverified, verified []pki.ID
+	for id := range *w.holders.Load() {
+		if w.verified[id] {
+			verified = append(verified, id)
+		} else {
+			unverified = append(unverified, id)
+		}
+	}
+	all := append(unverified, verified...)
+	return all[:min(len(all), wire.MaxRivalsOf)]
 }
 
 // endCensus applies the result of a census. The next review puts it into effect.

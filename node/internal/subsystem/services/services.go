@@ -93,8 +93,9 @@ type Config struct {
 	// Partial reports whether Maintain has found the network to be larger than the view. It must not block.
 	Partial func() bool
 
-	// Census collects the admissions of the whole network, and makes this node known to every member.
-	Census func(context.Context) lookup.Admissions
+	// Census collects the admissions of the whole network, and makes this node known to every member. Every node
+	// reports the members that share an address with one of rivalsOf.
+	Census func(ctx context.Context, rivalsOf []pki.ID) lookup.Admissions
 }
 
 // Services holds what a node provides to members and calls on behalf of local programs.
