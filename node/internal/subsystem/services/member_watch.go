@@ -273,7 +273,7 @@ func (w *memberWatch) holdersToCheck() []pki.ID {
 			unverified = append(unverified, id)
 		}
 	}
-	all := append(unverified, verified...)
+	all := slices.Concat(unverified, verified)
 	return all[:min(len(all), wire.MaxRivalsOf)]
 }
 
