@@ -282,8 +282,10 @@ func (f *fleet) roles() {
 		r.RegisterService(&desc, health.NewServer())
 	}})
 	time.Sleep(2 * time.Second)
-	// The twentieth such node lies beyond the ten impostors.
-	n := f.nodesNotListing(20, provider)[19]
+
+	// Each view holds a random part of the network, so some nodes list only a few of the impostors.
+	callers := slices.DeleteFunc(slices.Clone(f.nodes[11:]), func(n *node.Node) bool { return f.lists(n, provider) })
+	n := slices.MaxFunc(callers, func(a, b *node.Node) int { return len(a.Serving(service)) - len(b.Serving(service)) })
 	cfg := f.configs[n]
 	cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
 	if err := n.Reload(f.Context(), cfg); err != nil || len(n.Serving(service)) < 8 {
