@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 )
 
 // An Addr is the [net.Addr] of a listener from [Node.Listen], and of both ends of its connections and of

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // dialWhenReachable retries until the peer's relay or listener is known.

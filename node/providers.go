@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/subsystem/services"
+	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/pki"
 )
 

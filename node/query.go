@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/query/engine"
-	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
+	"github.com/g2g-net/g2g/node/internal/engine"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/pki"
 )
 

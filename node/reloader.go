@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // A Reloader connects a running node to the source of its configuration; see Options.Reloader. Its methods are called

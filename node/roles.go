@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/pki"
 )
 

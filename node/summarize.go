@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // Summarize returns the mean, histogram and count of vectors, for [Node.PublishSummary]. It computes

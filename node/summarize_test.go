@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/signature"
 )
 
 func ExampleSummarize() {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A modelRecord is a revocation record in the reference model. Links are numbered from 1, and 0 is the founder key.

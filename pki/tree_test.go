@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A signedLink is an admission and the key that actually signed it.

@@ -15,9 +15,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/bench"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // Six nodes start with only their own admission and one seed address, at which HAProxy balances round-robin over their gossip
@@ -58,7 +57,7 @@ func clearAddressCache(t *testing.T, dir string) {
 	t.Helper()
 	d, err := store.Open(dir)
 	if err == nil {
-		err = d.Save(gossip.Save{ReserveChanged: true})
+		err = d.Save(store.Changes{ReserveChanged: true})
 	}
 	if err == nil {
 		err = d.Close()

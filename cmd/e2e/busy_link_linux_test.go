@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // slowLink returns the address of a TCP proxy to target that carries 4 Mbit/s per connection and direction. Its buffers are as

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // serveModes serves connections whose first line selects what the server does. "echo" echoes the input and then writes "bye",

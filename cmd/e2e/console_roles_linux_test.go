@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // In the dashboard, "o" edits the roles of the selected peer. For a member of a standing token, it edits the token's roles.

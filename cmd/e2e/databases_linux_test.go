@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // primaryForward is where the guide's forwards to the primary listen.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A hostShell is a user's shell on a host of a lab, with its own home directory.

@@ -19,7 +19,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/bench"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/health"
 )
 

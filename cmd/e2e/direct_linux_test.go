@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // An echoTunnel leads from the caller to an echo server on the edge's host.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // etcdctl returns a client of the etcd at an address.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // An outcome is how a node handles damage to one of its files.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // Two nodes with the memory of a small sidecar survive as many stalled requests as one rule admits, by ending some of them.

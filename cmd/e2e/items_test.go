@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/bench"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // The Python program in docs/reference/api.md lists a peer and receives a broadcast.

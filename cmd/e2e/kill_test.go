@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestKilledAtRandom sends SIGKILL at a random moment of init, join (to the joiner or to the nominator) and serve. The node must

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A lab is a set of simulated hosts behind one router. Each is a network namespace, held open by a process that ends with the

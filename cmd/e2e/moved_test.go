@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // While one node is down, all others rotate their certificates ten times and restart on new ports. When it returns, they find it

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // nginx 1.22 reads only 107 bytes of a PROXY header before TLS. These are the two documented ways around that:

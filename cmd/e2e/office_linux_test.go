@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // background runs a script on the host until the test ends. The script must end with exec.

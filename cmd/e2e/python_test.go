@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // python returns an interpreter that can import grpc and the given modules. It prefers the

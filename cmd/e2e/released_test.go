@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A node starts from a data directory with three samples that an earlier version wrote. It keeps its name, and exchanges samples

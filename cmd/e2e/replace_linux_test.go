@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // replacePrelude simulates the reader of docs/replace.md, who confirms evictions and adds the founder

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A client-mode member keeps its servers when it restarts, and they list it again after their own restarts.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // startCaller joins a node whose forward accepts only providers with the role db, and returns the

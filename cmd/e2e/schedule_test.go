@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // slots limits how many tests run at once. Most of them wait, so the limit is above the default of

@@ -17,8 +17,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
-
-	"github.com/g2g-net/g2g/node/transport"
 )
 
 const (
@@ -109,8 +107,9 @@ func echoBytes(b *testing.B, conn *grpc.ClientConn, size int) {
 
 // handshakes makes concurrent TLS handshakes with a node, as joining nodes do.
 func handshakes(b *testing.B, address string) {
+	const perAddress = 4 // the limit of unauthenticated connections
 	var all sync.WaitGroup
-	for range transport.MaxUnprovenPerAddress {
+	for range perAddress {
 		all.Go(func() {
 			conn, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 			if err != nil {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // BenchmarkTunnelConnect compares new connections through a tunnel with those through ssh -L, one at a time and ten at

@@ -17,9 +17,9 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -61,7 +61,7 @@ func absentNode(t *testing.T) (dir string, socket net.Listener) {
 	if err := clitest.WriteFile(dir, config.FileName, rulesOfAbsentNode); err != nil {
 		t.Fatal(err)
 	}
-	socket, err := net.Listen("unix", admin.SocketPath(dir))
+	socket, err := net.Listen("unix", host.AdminSocket(dir))
 	if err != nil {
 		t.Fatal(err)
 	}

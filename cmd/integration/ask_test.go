@@ -16,8 +16,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -368,5 +368,5 @@ func TestCompletionIsSilentOnFailure(t *testing.T) {
 
 // linkNode makes the node of dir appear in a new directory too. An ordinary user of Windows can create only hard links.
 func linkNode(dir, other string) error {
-	return errors.Join(os.Mkdir(other, 0o700), os.Link(admin.SocketPath(dir), admin.SocketPath(other)))
+	return errors.Join(os.Mkdir(other, 0o700), os.Link(host.AdminSocket(dir), host.AdminSocket(other)))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/nodetest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // The test of g2g doctor replaces the node's finding about a TCP backend that has recovered unnoticed. Neither doctor nor

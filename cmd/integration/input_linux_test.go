@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A signal ends every command that waits for input: for a named pipe to get a writer, for that

@@ -3,8 +3,8 @@ package integration
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestMain(m *testing.M) {

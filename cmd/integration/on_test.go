@@ -18,7 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -271,7 +271,7 @@ func TestOnFailures(t *testing.T) {
 		{"events", send(&adminpb.InspectResponse{Data: []byte{8}}), cli.ExitFailed, "incomplete"},
 		{"status", send(slices.Repeat([]*adminpb.InspectResponse{mebibyte}, 5)...), cli.ExitFailed, "exceeds 4194304 bytes"},
 		{"events", send(mebibyte), cli.ExitFailed, "exceeds 8192 bytes"},
-		{"events", send(slices.Repeat([]*adminpb.InspectResponse{{End: true}}, admin.RingSize+1)...), cli.ExitFailed, "more than 10000 events"},
+		{"events", send(slices.Repeat([]*adminpb.InspectResponse{{End: true}}, host.MaxEvents+1)...), cli.ExitFailed, "more than 10000 events"},
 	} {
 		f := serveInspecting(t, c.answer)
 		f.rolesCommand = "g2g roles set ID g2g.inspect"

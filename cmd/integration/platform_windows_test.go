@@ -10,8 +10,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -63,7 +63,7 @@ func TestSocketsWithDriveLetters(t *testing.T) {
 		}
 	}
 
-	adminSocket := admin.SocketPath(dir)
+	adminSocket := host.AdminSocket(dir)
 	for _, path := range []string{adminSocket, strings.ToUpper(adminSocket), filepath.ToSlash(adminSocket)} {
 		clitest.WantContains(t, add("route", "--backend", "unix:"+path).err, "is this node's admin socket")
 	}

@@ -18,10 +18,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -47,14 +45,17 @@ func memberDir(t *testing.T, mode pki.Mode, depth int, seeds ...string) string {
 	genesis := must(pki.Found(crand.Reader, keys[0], "test", now))
 	chain := must(pki.AdmitRoot(keys[0], genesis, keys[1].Key(), now))
 	for i := 1; i < depth; i++ {
-		request := gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"127.0.0.1:1"}}
-		if i == depth-1 {
-			request.Mode = mode
+		nomination := pki.Nomination{
+			Network: genesis.Network(), Nominator: keys[i].Key(), TokenKey: must(pki.NewIdentity(crand.Reader)).Key(), Mode: pki.Server,
+			NotBefore: now.Unix(), NotAfter: now.Add(time.Hour).Unix(), Uses: 1, Version: 1,
 		}
-		_, nomination, err := tokens.NewNomination(crand.Reader, keys[i], genesis.Network(), now, request)
-		chain = must(chain.Admit(keys[i], keys[i+1].Key(), must(nomination, err), now))
+		if i == depth-1 {
+			nomination.Mode = mode
+		}
+		nomination.MayNominate = nomination.Mode == pki.Server
+		chain = must(chain.Admit(keys[i], keys[i+1].Key(), nomination, now))
 	}
-	if err := errors.Join(d.SaveMembership(genesis, chain), d.Save(gossip.Save{Services: seeds, ServicesChanged: true}), d.Close()); err != nil {
+	if err := errors.Join(d.SaveMembership(genesis, chain), d.Save(store.Changes{Services: seeds, ServicesChanged: true}), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -21,9 +21,9 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -62,7 +62,7 @@ func serveRelease(t *testing.T, self *adminpb.Self, hasInspect bool) *recordingN
 		return status.Error(codes.Unimplemented, "unknown method")
 	}))
 
-	socket := must(net.Listen("unix", admin.SocketPath(n.dir)))
+	socket := must(net.Listen("unix", host.AdminSocket(n.dir)))
 	go func() { _ = server.Serve(socket) }()
 	t.Cleanup(server.Stop)
 	return n

@@ -4,13 +4,9 @@ import (
 	"go/ast"
 	"go/token"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/gossip"
 )
 
 // eventKinds returns the values of a file's constants that are named Kind... and have type Kind.
@@ -54,10 +50,6 @@ func TestEveryEventIsExplained(t *testing.T) {
 			found++
 			if !strings.Contains(string(page), "\n| `"+kind+"` | ") {
 				t.Errorf("docs/reference/events.md has no row for the event %s", kind)
-			}
-			// Every kind but the admin API's gap marker must also have a counter.
-			if kind != string(admin.KindGap) && !slices.Contains(gossip.Kinds(), gossip.Kind(kind)) {
-				t.Errorf("gossip.Kinds lacks %s, so it has no counter", kind)
 			}
 		}
 	}

@@ -18,14 +18,14 @@ var diagram = [][]string{
 	{"cmd", "tui"},
 	{"node/host", "node"},
 	{"node/internal/instance"},
-	{"node/admin"},
+	{"node/internal/admin"},
 	{"node/internal/subsystem"},
 	{"node/internal/core"},
-	{"node/transport", "node/store"},
+	{"node/internal/transport", "node/store"},
 	{"node/internal/call", "node/internal/query"},
-	{"node/gossip", "node/wire", "node/config"},
+	{"node/internal/gossip", "node/internal/wire", "node/config"},
 	{"node/internal/conn", "node/internal/trust", "node/internal/data"},
-	{"node/view", "node/signature", "node/internal/query/engine"},
+	{"node/internal/view", "node/internal/signature", "node/internal/engine"},
 	{"node/internal/base", "proto", "pki"},
 }
 
@@ -42,7 +42,7 @@ var layers = map[string]int{
 	"node/internal/base/chans":        0,
 	"node/internal/base/errno":        0,
 	"node/internal/base/interim":      0,
-	"node/internal/base/lists":        0,
+	"node/internal/lists":             0,
 	"node/internal/base/meter":        0,
 	"node/internal/base/panics":       0,
 	"node/internal/base/queryname":    0,
@@ -50,78 +50,78 @@ var layers = map[string]int{
 	"node/internal/base/stopwatch":    0,
 	"node/internal/base/tasks":        0,
 	"node/internal/call/callstats":    0,
-	"node/internal/call/http1":        0,
+	"node/internal/http1":             0,
 	"node/internal/call/listening":    0,
 	"node/internal/conn/codec":        0,
 	"node/internal/conn/frames":       0,
 	"node/internal/conn/handoff":      0,
 	"node/internal/conn/handover":     0,
-	"node/internal/conn/outbound":     0,
-	"node/internal/conn/resume":       0,
+	"node/internal/outbound":          0,
+	"node/internal/resume":            0,
 	"node/internal/testhook":          0,
-	"node/internal/trust/allow":       0,
-	"node/internal/trust/audit":       0,
-	"node/internal/trust/records":     0,
+	"node/internal/allow":             0,
+	"node/internal/audit":             0,
+	"node/internal/records":           0,
 	"node/naming":                     0,
 	"node/spelling":                   0,
-	"node/testenv":                    0,
+	"node/nodetest/testenv":           0,
 	"node/text":                       0,
 	"proto/adminpb":                   0,
 	"proto/gossippb":                  0,
 	"node/broadcasts":                 1,
 	"node/fanout":                     1,
-	"node/internal/call/balance":      1,
+	"node/internal/balance":           1,
 	"node/internal/call/drain":        1,
 	"node/internal/call/memberaddr":   1,
 	"node/internal/call/readiness":    1,
 	"node/internal/conn/flowctl":      1,
-	"node/internal/conn/patience":     1,
+	"node/internal/patience":          1,
 	"node/internal/conn/refusal":      1,
-	"node/internal/conn/relay":        1,
+	"node/internal/relay":             1,
 	"node/internal/data/manifest":     1,
 	"node/internal/trust/admissions":  1,
 	"node/internal/trust/replay":      1,
 	"node/internal/trust/roles":       1,
-	"node/latency":                    1,
+	"node/internal/latency":           1,
 	"node/rulings":                    1,
-	"node/signature":                  1,
+	"node/internal/signature":         1,
 	"node/stale":                      1,
 	"node/tokens":                     1,
-	"node/transfers":                  1,
+	"node/internal/transfers":         1,
 	"proto/health":                    1,
 	"node/config":                     2,
-	"node/internal/call/inflight":     2,
-	"node/internal/trust/access":      2,
+	"node/internal/inflight":          2,
+	"node/internal/access":            2,
 	"node/order":                      2,
-	"node/view":                       2,
+	"node/internal/view":              2,
 	"node/distance":                   3,
 	"node/internal/call/attempt":      3,
-	"node/internal/conn/direct":       3,
+	"node/internal/direct":            3,
 	"node/internal/conn/nat64":        3,
 	"node/internal/data/summary":      3,
-	"node/internal/query/engine":      3,
+	"node/internal/engine":            3,
 	"node/internal/trust/revocations": 3,
-	"node/liveness":                   3,
-	"node/gossip":                     4,
+	"node/internal/liveness":          3,
+	"node/internal/gossip":            4,
 	"node/internal/call/provider":     5,
 	"node/internal/query/overlay":     5,
-	"node/wire":                       5,
+	"node/internal/wire":              5,
 	"node/internal/call/balancer":     6,
-	"node/internal/query/lookup":      ioLayer - 1,
-	"node/internal/call/upstream":     ioLayer,
+	"node/internal/lookup":            ioLayer - 1,
+	"node/internal/upstream":          ioLayer,
 	"node/internal/core/report":       ioLayer,
 	"node/internal/core/sockfile":     ioLayer,
 	"node/sim":                        ioLayer,
 	"node/store":                      ioLayer,
-	"node/transport":                  ioLayer,
-	"node/internal/call/proxy":        ioLayer + 1,
+	"node/internal/transport":         ioLayer,
+	"node/internal/proxy":             ioLayer + 1,
 	"node/internal/core/eventlog":     ioLayer + 1,
 	"node/internal/core/nodeerr":      ioLayer + 1,
 	"node/internal/core/lifecycle":    ioLayer + 2,
 	"node/internal/core/driver":       ioLayer + 3,
 	"node/internal/core/membership":   ioLayer + 4,
 	"node/internal/subsystem":         subsystem,
-	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
+	"node/internal/admin":             subsystem + 1, // it calls the subsystems, so they must not import it
 	"node/preflight":                  subsystem + 1,
 	"node/internal/instance":          subsystem + 2,
 	"node":                            api,
@@ -153,16 +153,16 @@ const (
 // stands for all packages below it.
 var importers = map[string][]string{
 	// Protobuf types stop at input validation and at the admin socket, whose clients are tui and cmd.
-	protobuf:         {"proto/", "node/wire", "node/transport", "node/internal/conn/codec", "node/admin", "node/example/admin", "node/example/hello", "node/example/shards/shardpb", "tui", "tui/", "cmd", "cmd/"},
-	"proto/gossippb": {"node/wire", "node/transport"},
-	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
+	protobuf:         {"proto/", "node/internal/wire", "node/internal/transport", "node/internal/conn/codec", "node/internal/admin", "node/example/admin", "node/example/hello", "node/example/shards/shardpb", "tui", "tui/", "cmd", "cmd/"},
+	"proto/gossippb": {"node/internal/wire", "node/internal/transport"},
+	"proto/adminpb":  {"node/internal/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// Only tests set the switches, and only these packages read them.
-	"node/internal/testhook": {"node/view"},
+	"node/internal/testhook": {"node/internal/view"},
 	// These are the interfaces to a running node.
 	"node/internal/instance": {"node", "node/host", "node/monitor", "node/nodetest"},
 	"node/host":              {"cmd/internal/local", "cmd/internal/serve", "cmd/internal/demo"},
 	// The subsystems share types with the admin server through node/internal/core.
-	"node/admin": {"node", "node/host", "node/monitor", "node/internal/instance", "cmd/"},
+	"node/internal/admin": {"node", "node/host", "node/monitor", "node/internal/instance", "cmd/"},
 	// The simulator is not part of a node.
 	"node/sim": {"cmd/internal/sim"},
 	// cli needs only node's error values. Commands that do not run a node use the admin socket.
@@ -183,7 +183,7 @@ var restrictedModules = map[string][]string{
 }
 
 // testOnly lists helper packages that must stay out of the product.
-var testOnly = []string{"cmd/internal/clitest", "node/internal/testutil", "node/testenv", "tui/ptytest"}
+var testOnly = []string{"cmd/internal/clitest", "node/internal/testutil", "node/nodetest/testenv", "tui/ptytest"}
 
 // stable lists the packages with a stable API that the neighbors example may import. Users copy it.
 var stable = []string{"node", "node/config", "node/fanout", "node/nodetest", "pki"}
@@ -283,11 +283,11 @@ func importRefusal(s source, target string) string {
 	pkg := s.pkg()
 	targetPkg, inModule := strings.CutPrefix(target, module+"/")
 	switch {
-	case s.test() && targetPkg == "node/testenv":
+	case s.test() && targetPkg == "node/nodetest/testenv":
 		return ""
 	case inModule && inside(pkg, "pki") && !inside(targetPkg, "pki"):
 		return "pki may import no other package of this module"
-	case s.test(), targetPkg == "node/testenv" && slices.Contains(testOnly, pkg):
+	case s.test(), targetPkg == "node/nodetest/testenv" && slices.Contains(testOnly, pkg):
 		return ""
 	case inside(target, protobuf) && !mayImport(importers[protobuf], pkg):
 		return "protobuf types stop at wire, transport, admin and tui"
@@ -327,7 +327,7 @@ func TestInternalPackagesAreInGroups(t *testing.T) { checkRepository(t, grouped)
 func TestGroupRuleRejectsViolations(t *testing.T) {
 	why := ":1: put the package below one of these groups: " + strings.Join(groups, ", ")
 	checkSamples(t, grouped, []sample{
-		{"node/internal/conn/relay/a.go", "package relay", nil},
+		{"node/internal/relay/a.go", "package relay", nil},
 		{"node/internal/subsystem/a/a.go", "package a", nil},
 		{"node/internal/conn/a/a.go", "package a", []string{"node/internal/conn/a/a.go:1: " + needsLayer}},
 		{"node/internal/testutil/a.go", "package testutil", nil},
@@ -363,28 +363,28 @@ func TestImportsRuleRejectsViolations(t *testing.T) {
 	checkSamples(t, imports, []sample{
 		{"pki/id.go", file("pki", "crypto/sha256"), nil},
 		{"pki/id.go", file("pki", ours+"proto/gossippb"), []string{"pki/id.go:2: pki imports " + ours + "proto/gossippb: pki may import no other package of this module"}},
-		{"pki/id_test.go", file("pki", ours+"node/view"), []string{"pki/id_test.go:2: pki imports " + ours + "node/view: pki may import no other package of this module"}},
-		{"node/view/view.go", file("view", ours+"pki", ours+"node/gossip"), []string{"node/view/view.go:3: node/view imports " + ours + "node/gossip: a package may import only lower layers"}},
-		{"node/gossip/m.go", file("gossip", ours+"proto/gossippb"), []string{"node/gossip/m.go:2: node/gossip imports " + ours + "proto/gossippb: only these may: node/wire, node/transport"}},
-		{"node/gossip/m.go", file("gossip", "google.golang.org/protobuf/proto"), []string{"node/gossip/m.go:2: node/gossip imports google.golang.org/protobuf/proto: protobuf types stop at wire, transport, admin and tui"}},
-		{"node/transport/t.go", file("transport", ours+"node/wire", ours+"proto/gossippb"), nil},
-		{"node/transport/t.go", file("transport", ours+"node/store"), []string{"node/transport/t.go:2: node/transport imports " + ours + "node/store: a package may import only lower layers"}},
-		{"node/metrics/m.go", file("metrics", ours+"node/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/transport: a package may import only lower layers"}},
-		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeImporters}},
-		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
+		{"pki/id_test.go", file("pki", ours+"node/internal/view"), []string{"pki/id_test.go:2: pki imports " + ours + "node/internal/view: pki may import no other package of this module"}},
+		{"node/internal/view/view.go", file("view", ours+"pki", ours+"node/internal/gossip"), []string{"node/internal/view/view.go:3: node/internal/view imports " + ours + "node/internal/gossip: a package may import only lower layers"}},
+		{"node/internal/gossip/m.go", file("gossip", ours+"proto/gossippb"), []string{"node/internal/gossip/m.go:2: node/internal/gossip imports " + ours + "proto/gossippb: only these may: node/internal/wire, node/internal/transport"}},
+		{"node/internal/gossip/m.go", file("gossip", "google.golang.org/protobuf/proto"), []string{"node/internal/gossip/m.go:2: node/internal/gossip imports google.golang.org/protobuf/proto: protobuf types stop at wire, transport, admin and tui"}},
+		{"node/internal/transport/t.go", file("transport", ours+"node/internal/wire", ours+"proto/gossippb"), nil},
+		{"node/internal/transport/t.go", file("transport", ours+"node/store"), []string{"node/internal/transport/t.go:2: node/internal/transport imports " + ours + "node/store: a package may import only lower layers"}},
+		{"node/metrics/m.go", file("metrics", ours+"node/internal/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/internal/transport: a package may import only lower layers"}},
+		{"node/internal/admin/a.go", file("admin", ours+"node"), []string{"node/internal/admin/a.go:2: node/internal/admin imports " + ours + "node: " + nodeImporters}},
+		{"node/node.go", file("node", ours+"node/internal/transport", ours+"node/internal/admin", ours+"node/store"), nil},
 		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/core/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: a package may import only lower layers"}},
 		{"node/internal/core/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/core/driver/a.go:2: node/internal/core/driver imports " + ours + "node/internal/subsystem/certs: a group of node/internal may import only lower groups"}},
 		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/conn/frames"), []string{"node/internal/trust/roles/a.go:2: node/internal/trust/roles imports " + ours + "node/internal/conn/frames: a group of node/internal may import only lower groups"}},
-		{"node/view/a.go", file("view", ours+"node/internal/trust/roles"), []string{"node/view/a.go:2: node/view imports " + ours + "node/internal/trust/roles: no import may point up in the design page's diagram"}},
-		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/base/lists", ours+"node/internal/trust/records"), nil},
+		{"node/internal/view/a.go", file("view", ours+"node/internal/trust/roles"), []string{"node/internal/view/a.go:2: node/internal/view imports " + ours + "node/internal/trust/roles: no import may point up in the design page's diagram"}},
+		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/lists", ours+"node/internal/records"), nil},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node: " + nodeImporters}},
-		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/admin"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node/admin: only these may: " + strings.Join(importers["node/admin"], ", ")}},
+		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/admin"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node/internal/admin: only these may: " + strings.Join(importers["node/internal/admin"], ", ")}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
 		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
 		{"node/a.go", file("node", "github.com/prometheus/client_golang/prometheus"), []string{"node/a.go:2: node imports github.com/prometheus/client_golang/prometheus: only these may: node/monitor"}},
 		{"tui/peers.go", file("tui", ours+"proto/adminpb"), nil},
-		{"tui/peers.go", file("tui", ours+"node/admin"), []string{"tui/peers.go:2: tui imports " + ours + "node/admin: tui imports neither node nor pki"}},
+		{"tui/peers.go", file("tui", ours+"node/internal/admin"), []string{"tui/peers.go:2: tui imports " + ours + "node/internal/admin: tui imports neither node nor pki"}},
 		{"cmd/internal/serve/a.go", file("serve", ours+"node", ours+"cmd/internal/local"), nil},
 		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: " + nodeImporters}},
 		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeImporters}},
@@ -393,9 +393,9 @@ func TestImportsRuleRejectsViolations(t *testing.T) {
 		{"cmd/internal/top/a.go", file("top", ours+"cmd/internal/complete", ours+"cmd/internal/members"), []string{"cmd/internal/top/a.go:3: cmd/internal/top imports " + ours + "cmd/internal/members: a package may import only lower layers"}},
 		{"cmd/internal/clitest/a.go", file("clitest", ours+"cmd"), []string{"cmd/internal/clitest/a.go:2: cmd/internal/clitest imports " + ours + "cmd: only main may"}},
 		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
-		{neighbors + "/a.go", file("main", ours+"node", ours+"node/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/signature: the example uses only the public API"}},
+		{neighbors + "/a.go", file("main", ours+"node", ours+"node/internal/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/internal/signature: the example uses only the public API"}},
 		{"main.go", file("main", ours+"cmd"), nil},
 		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: " + nodeImporters}},
-		{"node/order/o.go", file("order", ours+"node/latency", ours+"node/order/internal/ring"), nil},
+		{"node/order/o.go", file("order", ours+"node/internal/latency", ours+"node/order/internal/ring"), nil},
 	})
 }

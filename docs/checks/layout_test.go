@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // topLevel lists everything that the repository's root may hold, apart from dot files (mission C3).

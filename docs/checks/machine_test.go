@@ -21,7 +21,7 @@ func holdsMachine(s source) []string {
 		}
 		ast.Inspect(fields, func(n ast.Node) bool {
 			if name, ok := n.(*ast.SelectorExpr); ok && name.Sel.Name == "Machine" {
-				if pkg, ok := name.X.(*ast.Ident); ok && names[pkg.Name] == module+"/node/gossip" {
+				if pkg, ok := name.X.(*ast.Ident); ok && names[pkg.Name] == module+"/node/internal/gossip" {
 					complaints = append(complaints, s.complain(n, "only driver.Loop may hold the state machine"))
 				}
 			}
@@ -36,7 +36,7 @@ func holdsMachine(s source) []string {
 func TestOnlyTheDriverHoldsTheMachine(t *testing.T) {
 	checkRepository(t, holdsMachine)
 	with := func(field string) string {
-		return `package a; import "` + module + `/node/gossip"; type a struct { f ` + field + ` }`
+		return `package a; import "` + module + `/node/internal/gossip"; type a struct { f ` + field + ` }`
 	}
 	const complaint = ":1: only driver.Loop may hold the state machine"
 	checkSamples(t, holdsMachine, []sample{

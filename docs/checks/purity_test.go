@@ -10,7 +10,7 @@ import (
 
 // pure lists the state machine's packages. They must not use a clock, socket, file, lock or
 // goroutine, or any randomness that they are not given.
-var pure = []string{"pki", "node/gossip", "node/view", "node/internal/testhook", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/data/summary", "node/internal/trust/revocations", "node/internal/base/lists", "node/internal/trust/records", "node/internal/trust/admissions", "node/internal/trust/allow", "node/internal/trust/roles", "node/internal/trust/access", "node/internal/data/manifest", "node/internal/call/balance", "node/internal/conn/patience", "cmd/internal/serve/roster", "proto/reason"}
+var pure = []string{"pki", "node/internal/gossip", "node/internal/view", "node/internal/testhook", "node/stale", "node/internal/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/internal/transfers", "node/internal/latency", "node/order", "node/distance", "node/internal/liveness", "node/internal/data/summary", "node/internal/trust/revocations", "node/internal/lists", "node/internal/records", "node/internal/trust/admissions", "node/internal/allow", "node/internal/trust/roles", "node/internal/access", "node/internal/data/manifest", "node/internal/balance", "node/internal/patience", "cmd/internal/serve/roster", "proto/reason"}
 
 // required lists the pure packages that must exist. If one is empty, the rule is checking the wrong
 // paths.
@@ -163,8 +163,8 @@ func TestPurityRuleRejectsViolations(t *testing.T) {
 		{"node/node.go", of(`import "os"`), nil},
 		{"pki/a_test.go", of(`import "os"`), nil},
 		{file, of(`import ("crypto/tls"; "io"; "net/netip"; "` + module + `/pki/vector")`), nil},
-		{"node/view/a.go", of(`import "` + module + `/node/stale"`), nil},
-		{"node/view/a.go", of(`import "` + module + `/node/wire"`), []string{"node/view/a.go:1: imports " + module + "/node/wire: the state machine may import only pure packages"}},
+		{"node/internal/view/a.go", of(`import "` + module + `/node/stale"`), nil},
+		{"node/internal/view/a.go", of(`import "` + module + `/node/internal/wire"`), []string{"node/internal/view/a.go:1: imports " + module + "/node/internal/wire: the state machine may import only pure packages"}},
 		{file, of(`import "golang.org/x/net/trace"`), []string{"pki/a.go:1: imports golang.org/x/net/trace: the state machine may use only the standard library"}},
 		{file, of(`import "golang.org/x/time/rate"`, `func f(l *rate.Limiter, t time.Time) { l.AllowN(t, 1)`, `l.Allow() }`), []string{"pki/a.go:3: Allow of a limiter reads a clock: pass the time as an argument"}},
 		{file, of(`import "crypto/rand"`), []string{"pki/a.go:1: imports crypto/rand: pass randomness as an argument"}},

@@ -3,6 +3,7 @@ package checks
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"html"
 	"io"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/g2g-net/g2g/tui"
 )
+
+var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
 // screenshots lists the dashboard images in the manual, each made from a recording.
 var screenshots = []struct {

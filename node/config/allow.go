@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/allow"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 

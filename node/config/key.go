@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
-	"github.com/g2g-net/g2g/node/internal/conn/outbound"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // Loaded holds a validated Config and records where each value came from.

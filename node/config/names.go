@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // preferred returns k under the path that help teaches and that g2g writes. A renamed setting has two paths, and

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // text returns p as an item of G2G_ROUTE or G2G_FORWARD.

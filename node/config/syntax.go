@@ -10,7 +10,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/g2g-net/g2g/node/internal/conn/outbound"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 const templateHead = `# Settings of this g2g node. Flags and environment variables override them.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // maxErrors limits the problems that one error lists. A 64 KiB file could have thousands.

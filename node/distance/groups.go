@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/latency"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/internal/latency"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/order"
-	"github.com/g2g-net/g2g/node/view"
 )
 
 // Provider probes alone keep the providers measured, as on a node that is too busy for round-robin probes.

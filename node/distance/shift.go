@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/latency"
+	"github.com/g2g-net/g2g/node/internal/view"
 )
 
 // Samples that keep contradicting an estimate replace it, because they would take long to outvote it. An idle node takes

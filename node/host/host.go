@@ -9,13 +9,13 @@ import (
 	"net"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
-	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,6 +28,15 @@ type Program = restart.Program
 // An Item is what a [Program] hands over to the next one.
 type Item = handover.Item
 
+// A Reloader connects a running node to the source of its configuration.
+type Reloader = admin.Reloader
+
+// A Setting is one setting of a running node.
+type Setting = admin.Setting
+
+// A Picture is a snapshot of a node's state.
+type Picture = report.Picture
+
 // Options holds what the command passes to its node. All fields are optional.
 type Options struct {
 	// [node.Options] describes these.
@@ -36,7 +45,7 @@ type Options struct {
 	Renew    func() (string, error)
 	Log      *slog.Logger
 	Setup    func(*Node) error
-	Reloader admin.Reloader
+	Reloader Reloader
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 
@@ -105,7 +114,7 @@ func (n *Node) JoinUntil(ctx context.Context, token pki.Token, at string) error 
 }
 
 // Picture returns a snapshot of the node's state.
-func (n *Node) Picture(ctx context.Context) (admin.Picture, error) { return n.instance().Picture(ctx) }
+func (n *Node) Picture(ctx context.Context) (Picture, error) { return n.instance().Picture(ctx) }
 
 // DataStat returns the number and size of the samples that the node stores.
 func (n *Node) DataStat(context.Context) (report.DataStat, error) {

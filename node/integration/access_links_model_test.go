@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
 // modelLinks partitions a test network and suspends its nodes. It is safe for concurrent use.

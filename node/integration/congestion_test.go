@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // The queues of the client's link fill up, so that the RTT rises from 50 ms to a peak within a second. Two peers keep

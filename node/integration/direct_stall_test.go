@@ -13,7 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A middlebox is a connection that discards every write once drops has returned true. drops gets the bytes written so

@@ -16,7 +16,7 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/health"
 )
 

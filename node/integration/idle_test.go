@@ -9,9 +9,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transport"
-	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/internal/transport"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func (tn *testNode) traffic() transport.Traffic { return tn.parts.Self.Member().Registry.Traffic() }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
 )
 
 // The retransmission timeouts of Linux, for a SYN and on a short path.

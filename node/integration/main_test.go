@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testhook"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestMain(m *testing.M) {

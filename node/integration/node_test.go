@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // Four nodes join a new network, each with a token from the previous one. Every node then lists the other four.

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // Serving lists the providers of a service in query order, and OrderReplaced signals a change.

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/instance"
-	"github.com/g2g-net/g2g/node/internal/query/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/query/engine"
-	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
+	"github.com/g2g-net/g2g/node/internal/engine"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/internal/transport"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // partialView wraps a node's query carrier to report only its peers, so that the view does not count as complete.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/relay"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // fleetAtDefaultRate is the largest fleet that these tests run at the default relay.rate.

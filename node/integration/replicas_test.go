@@ -17,8 +17,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // withReplicas runs f with providers of test.Echo and a caller that has measured their latency. The first provider, n0, is

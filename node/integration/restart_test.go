@@ -11,8 +11,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/instance"
-	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/restart"
+	"github.com/g2g-net/g2g/node/internal/view"
 )
 
 // A readyProgram stands for g2g serve with a binary that passes every check.

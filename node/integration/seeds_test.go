@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // changeAddress gives a stopped node a new IP address and new ports.

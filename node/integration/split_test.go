@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A fence partitions a test network. While it is up, a dial to the other side hangs until it times out, as when packets

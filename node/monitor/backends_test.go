@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/monitor"
 	"github.com/g2g-net/g2g/node/nodetest"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 const backendsPath = "/readyz/backends"

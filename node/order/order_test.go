@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/records"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 

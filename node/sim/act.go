@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // act applies one action of the plan.

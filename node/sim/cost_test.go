@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // An idleCost is the work done per node and second.

@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A network that starts out joined is connected within seconds, whatever its size.

@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/wire"
 )
 
 // kindNames lists the message types. A request and its response have the same type.

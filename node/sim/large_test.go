@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // This is a small version of HyParView's experiment: 80% of the nodes are killed at once, and the survivors reconnect.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/internal/wire"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // In a partial view, the callers of an only provider notice its return without waiting for gossip or their next search.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testhook"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/latency"
 )
 
 // A flight is a call in progress.

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 

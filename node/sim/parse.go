@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/view"
 )
 
 // MaxScenario is the maximum size of a scenario file in bytes.

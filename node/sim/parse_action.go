@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // action parses the rest of an "at" line.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // shownAlive runs a plan, and returns the fraction of polls, from the given time on, in which an unaffected node lists

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 const emptyRegion = "region a 1\nregion x 0\nrtt a x 1ms\n"

@@ -18,7 +18,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
 // A stream carries heartbeats from a node to its follower, on a connection that the follower has opened. After a loss, TCP

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // expectOneNetwork advances by a minute. From limit on, the links that both ends know must connect all survivors.

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // minLife is the shortest mean life that a turnover action accepts.

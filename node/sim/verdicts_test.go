@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // verdictNetworks are the networks that TestVerdicts applies each fault to.

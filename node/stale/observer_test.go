@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // This file simulates one observer and its peers. Times are in heartbeat periods. Each peer produces heartbeats at random

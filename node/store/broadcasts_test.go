@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 

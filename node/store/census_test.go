@@ -12,7 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 

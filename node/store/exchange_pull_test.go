@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/internal/transfers"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A roundCost is the traffic of one round.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 

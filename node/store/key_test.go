@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // An identity key is created once and read back. A key file that others can access, or that holds no valid key, is an

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // LoadOptions select what a load does.

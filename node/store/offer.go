@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
-	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/pki"
 )
 

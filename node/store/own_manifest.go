@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // If samples.db is lost or replaced by an older copy, peers may hold a manifest of this node that

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // When root writes a file in a data directory, the file goes to the directory's owner or, in a shared volume, to the

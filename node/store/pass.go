@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // lockPoll is how often Pass checks on a change that holds the lock.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // When root restores into a user's directory, everything that it creates belongs to that user, both in a first restore

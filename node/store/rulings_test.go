@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // Every kind of record has a file that backups include. A kind without a file would silently be lost in a restart.

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -17,12 +17,15 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Limits on a node's samples.
 const (
+	// MaxDimension limits the values in one sample.
+	MaxDimension = signature.MaxDimension
+
 	// MaxSamples is the default capacity of a store.
 	MaxSamples = 100_000
 	// MaxCapacity is the highest capacity. Beyond it, a load's index of keys would not fit a small heap, and the limit
@@ -455,4 +458,9 @@ func decodeInto(sample []float32, b []byte) {
 	for i := range sample {
 		sample[i] = math.Float32frombits(binary.BigEndian.Uint32(b[i*valueSize:][:valueSize]))
 	}
+}
+
+// CheckSample returns an error unless a store of the given dimension can hold sample.
+func CheckSample(sample []float32, dimension int) error {
+	return signature.CheckSample(sample, dimension)
 }

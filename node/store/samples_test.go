@@ -13,8 +13,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/signature"
 )
 
 // series returns n samples whose first values count up from from. Their other values are zero.

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,9 +20,12 @@ const (
 	maxChain = 4 << 10 // bytes; a chain of pki.MaxDepth links is below it
 )
 
+// Changes holds what the state machine asks to store.
+type Changes = gossip.Save
+
 // Save writes the changes in s, updating each file atomically. It applies puts before drops. It
 // refuses to decrease the node's counters, which only a bug or a shared directory can cause.
-func (d *Dir) Save(s gossip.Save) error {
+func (d *Dir) Save(s Changes) error {
 	if s.IsZero() {
 		return nil
 	}

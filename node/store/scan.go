@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // scan is the progress of the incremental check of all samples. Changes update its sums instead of restarting it, so

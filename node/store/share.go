@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/g2g-net/g2g/node/signature"
+import "github.com/g2g-net/g2g/node/internal/signature"
 
 // summaryBytes limits what one Pass reads for the summary of a share. Each sample counts as at least summarySample.
 const (

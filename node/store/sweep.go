@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
 // A change of many samples does not fit in the memory of one transaction. One small transaction

@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/trust/revocations"
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -221,4 +222,14 @@ func withTableLimits(limits map[string]int64) map[string]int64 {
 		limits[f.name] = f.maxBytes
 	}
 	return limits
+}
+
+// CheckMembership returns why the stored revocation records say that the owner of chain is no longer a member, or nil.
+func (d *Dir) CheckMembership(genesis pki.Genesis, chain pki.Chain, now time.Time) error {
+	saved, _ := d.Rulings(genesis) // a damaged file is refilled by peers when the node starts
+	ends, err := rulings.New(chain.Subject(), saved).Set().Judge(chain)
+	if err != nil {
+		return err
+	}
+	return pki.Over(ends, now)
 }

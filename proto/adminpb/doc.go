@@ -3,5 +3,5 @@
 // examples and docs/reference/glossary.md for terms.
 //
 // The package must hold only code that proto/generate.sh generates from admin.proto. The server is
-// in node/admin.
+// in node/internal/admin.
 package adminpb

@@ -2,5 +2,5 @@
 // docs/internals/protocol.md for the specification and docs/reference/glossary.md for terms.
 //
 // The package must hold only code that proto/generate.sh generates from gossip.proto. Its messages
-// are untrusted until node/wire has validated them.
+// are untrusted until node/internal/wire has validated them.
 package gossippb

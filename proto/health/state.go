@@ -6,6 +6,19 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// The causes for which a node declares a peer dead. See Verdict in admin.proto.
+const (
+	CauseExited     = "exited"
+	CauseRefused    = "refused"
+	CauseUnanswered = "unanswered"
+	CauseOverdue    = "overdue"
+	CauseStalled    = "stalled"
+	CauseNoCalls    = "no-calls"
+)
+
+// ReasonStalled is the reason of a dead peer that responds, but makes no progress.
+const ReasonStalled = "stalled"
+
 // ExplainState returns the reason for a peer's state, in full and for a narrow screen. It returns "" for a peer that has
 // left or was evicted.
 //
@@ -47,21 +60,21 @@ func explainDeath(p *adminpb.Peer) (full, brief string) {
 
 	silence := silenceText(p, v.GetAgeMs(), v.GetLimitMs())
 	switch v.GetCause() {
-	case "stalled":
+	case CauseStalled:
 		return "responded, but " + silence, silence
-	case "overdue":
+	case CauseOverdue:
 		return "no response, and " + silence, silence
-	case "no-calls":
+	case CauseNoCalls:
 		return "stopped calling; " + silence, silence
-	case "exited":
+	case CauseExited:
 		return "its process exited", "exited"
-	case "refused":
+	case CauseRefused:
 		return "it refused connections, and no member heard from it", "refused connections"
-	case "unanswered":
+	case CauseUnanswered:
 		return "it did not respond, and no member heard from it", "no response"
 	}
 
-	if p.GetReason() == "stalled" {
+	if p.GetReason() == ReasonStalled {
 		return "responded, but no heartbeat", "no heartbeat"
 	}
 	return "it did not respond", "no response"

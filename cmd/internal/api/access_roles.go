@@ -19,7 +19,7 @@ func IsRole(entry string) bool { return strings.HasPrefix(entry, rolePrefix) }
 // rolesIn returns the role:NAME entries in the lists of c.
 func rolesIn(c config.Config) (entries []string) {
 	for _, g := range grantsOf(c) {
-		entries = append(entries, Matching(g.entries, IsRole)...)
+		entries = append(entries, cli.Matching(g.entries, IsRole)...)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(entries)))
 }
@@ -72,7 +72,7 @@ func holds(roles []string, entry string) bool {
 
 // of returns the members that match a role:NAME entry.
 func (h roleHolders) of(entry string) roleHolders {
-	return Matching(h, func(m AdmissionView) bool { return holds(m.Roles, entry) })
+	return cli.Matching(h, func(m AdmissionView) bool { return holds(m.Roles, entry) })
 }
 
 // String names the members, starting with those that are running.
@@ -108,7 +108,7 @@ func (h roleHolders) roleIn(g grant, id string) string {
 // the old one for a gain, and the new one for a loss. The result is empty if a member already had the access that it
 // would gain.
 func (h roleHolders) qualify(c AccessChange, other grant) []AccessChange {
-	roles := Matching(other.entries, IsRole)
+	roles := cli.Matching(other.entries, IsRole)
 	matchingRole := h.roleIn(other, c.Member)
 	clause := map[bool]string{true: "; already allowed by another entry: ", false: "; still allowed by another entry: "}[c.Gains]
 
@@ -120,7 +120,7 @@ func (h roleHolders) qualify(c AccessChange, other grant) []AccessChange {
 	case IsRole(c.Member) && h != nil:
 		// The entry is a role whose holders are known. Name those that another entry allows.
 		c.holders = h.describe(c.Member)
-		unaffected := roleHolders(Matching(h.of(c.Member), func(m AdmissionView) bool {
+		unaffected := roleHolders(cli.Matching(h.of(c.Member), func(m AdmissionView) bool {
 			listed := slices.Contains(other.entries, m.ID) // without @TIME, which an evicted ID needs
 			allowedDirectly := other.allows(m.ID) && (m.Evicted == nil || !listed)
 			return h.roleIn(other, m.ID) != "" || allowedDirectly

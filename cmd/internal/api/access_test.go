@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,7 +21,7 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 		for range random.IntN(4) {
 			p := config.Passage{Service: "db", Address: fmt.Sprint("127.0.0.1:", random.IntN(2))}
 			if random.IntN(5) > 0 {
-				p.Allow = config.Allow(Matching([]string{members[0].String(), members[1].String(), "*"}, func(string) bool { return random.IntN(3) == 0 })...)
+				p.Allow = config.Allow(cli.Matching([]string{members[0].String(), members[1].String(), "*"}, func(string) bool { return random.IntN(3) == 0 })...)
 			}
 			c.Forwards = append(c.Forwards, p)
 		}

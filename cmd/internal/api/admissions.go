@@ -118,7 +118,7 @@ func (c *Client) EvictedMembers(ctx context.Context) []AdmissionView {
 	if records, _ := c.Revocations(ctx); slices.ContainsFunc(records, func(r RevocationView) bool { return r.Out }) {
 		list, _ = c.Admissions(ctx, "")
 	}
-	return Matching(list.Members, func(m AdmissionView) bool { return m.Evicted != nil || m.State == StateEvicted })
+	return cli.Matching(list.Members, func(m AdmissionView) bool { return m.Evicted != nil || m.State == StateEvicted })
 }
 
 // AdmissionListing lists members with their admissions. withAction adds what a change does to each.

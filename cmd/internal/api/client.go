@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -59,7 +59,7 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 
 // probeSocket returns an error unless the admin socket of dir is open.
 func probeSocket(ctx context.Context, dir string) error {
-	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", admin.SocketPath(dir))
+	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", host.AdminSocket(dir))
 	if err != nil {
 		return noNode(ctx, dir, err)
 	}

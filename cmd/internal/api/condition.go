@@ -262,11 +262,11 @@ func (c Condition) split(peers []PeerView) (counted, uncounted []PeerView) {
 	case subjectClients, subjectGroups:
 		return nil, nil
 	case subjectOrder:
-		counted = Matching(peers, func(p PeerView) bool { return p.Position > 0 })
+		counted = cli.Matching(peers, func(p PeerView) bool { return p.Position > 0 })
 	default:
 		counted = peersIn(peers, c.subject)
 	}
-	uncounted = Matching(peers, func(p PeerView) bool {
+	uncounted = cli.Matching(peers, func(p PeerView) bool {
 		return p.Mode != ModeClient && !slices.ContainsFunc(counted, func(q PeerView) bool { return q.ID == p.ID })
 	})
 	return counted, uncounted

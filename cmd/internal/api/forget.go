@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -30,9 +30,9 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 	if err != nil {
 		return ForgottenView{}, err
 	}
-	if len(ids) > admin.MaxForget {
+	if len(ids) > host.MaxForget {
 		return ForgottenView{}, cli.WrongUsage(
-			fmt.Sprintf("%q matches %d dead or left peers (limit %d)", text, len(ids), admin.MaxForget), "forget them by ID")
+			fmt.Sprintf("%q matches %d dead or left peers (limit %d)", text, len(ids), host.MaxForget), "forget them by ID")
 	}
 	reply, err := within(ctx, findTime, c.RPC.Forget, &adminpb.ForgetRequest{Peers: ids})
 	return ForgottenView{
@@ -64,7 +64,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	}
 
 	// Add the peers that only other members list. For the rest, the local view takes precedence.
-	peers := slices.Concat(p.Peers, Matching(members.Peers, func(m PeerView) bool {
+	peers := slices.Concat(p.Peers, cli.Matching(members.Peers, func(m PeerView) bool {
 		return !slices.ContainsFunc(p.Peers, func(local PeerView) bool { return local.ID == m.ID })
 	}))
 

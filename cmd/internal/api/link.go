@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -49,7 +49,7 @@ func connect(dir string) (*grpc.ClientConn, error) {
 			MinConnectTimeout: time.Hour, // awaitReady has the limit
 		}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", admin.SocketPath(dir))
+			return (&net.Dialer{}).DialContext(ctx, "unix", host.AdminSocket(dir))
 		}))
 	return l.conn, err
 }

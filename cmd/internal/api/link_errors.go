@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -111,7 +111,7 @@ func (c *call) explain(err error) error {
 		return TimeoutError(c.dir)
 	case hasEnded:
 		return c.contextError()
-	case isAboutNode && code == codes.Unknown && admin.HasReason(err, reason.Stopped):
+	case isAboutNode && code == codes.Unknown && host.HasReason(err, reason.Stopped):
 		// Keep the node's text, which may say how far it got. Its code would pass for a rejection.
 		refusal := status.Convert(err).Proto()
 		refusal.Code = int32(codes.Unavailable)

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -22,10 +22,10 @@ const maxEvent = 8 << 10
 
 // replyLimits holds the methods that a member serves, with the size limit of one reply.
 var replyLimits = map[string]int{
-	adminpb.Admin_Show_FullMethodName:     admin.MaxMessage,
-	adminpb.Admin_Watch_FullMethodName:    admin.MaxMessage,
-	adminpb.Admin_Why_FullMethodName:      admin.MaxMessage,
-	adminpb.Admin_Services_FullMethodName: admin.MaxMessage,
+	adminpb.Admin_Show_FullMethodName:     host.MaxAdminMessage,
+	adminpb.Admin_Watch_FullMethodName:    host.MaxAdminMessage,
+	adminpb.Admin_Why_FullMethodName:      host.MaxAdminMessage,
+	adminpb.Admin_Services_FullMethodName: host.MaxAdminMessage,
 	adminpb.Admin_Events_FullMethodName:   maxEvent,
 }
 
@@ -128,8 +128,8 @@ func (s *memberStream) RecvMsg(reply any) error {
 	}
 
 	s.replies++
-	if !s.follows && s.replies > admin.RingSize {
-		return s.invalid(fmt.Errorf("it has more than %d events", admin.RingSize))
+	if !s.follows && s.replies > host.MaxEvents {
+		return s.invalid(fmt.Errorf("it has more than %d events", host.MaxEvents))
 	}
 	if err := decodeReply(encoded, reply.(proto.Message), s.member.ID); err != nil {
 		return s.invalid(err)

@@ -238,7 +238,7 @@ func (c *Client) CheckNameFree(ctx context.Context, name string) error {
 	}
 
 	known, _, _ := c.candidates(ctx, name, ToConnect)
-	others := Matching(known, func(m AdmissionView) bool { return m.ID != p.Self.ID && m.forNaming().State != naming.Removed })
+	others := cli.Matching(known, func(m AdmissionView) bool { return m.ID != p.Self.ID && m.forNaming().State != naming.Removed })
 	if found := naming.Match(others, AdmissionView.forNaming, name, naming.Connect); len(found) > 0 {
 		return cli.WrongUsage(fmt.Sprintf("the member %s has or had the name %s; nothing was changed", found[0].ID, name),
 			"choose another name, or first evict that member if this one replaces it")

@@ -3,7 +3,7 @@ package api
 import (
 	"slices"
 
-	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -66,22 +66,16 @@ func (p Picture) Only(keep func(PeerView) bool) []PlaceView {
 	for _, peer := range p.Peers {
 		chosen[peer.ID] = keep(peer)
 	}
-	rankOf := p.ranks()
-	places := make([]order.Place[PlaceView], len(p.Order))
-	for i, place := range p.Order {
-		places[i] = order.Place[PlaceView]{Peer: place, Group: rankOf(place)}
-	}
-	var out []PlaceView
-	for i, place := range order.Only(places, func(p PlaceView) bool { return chosen[p.ID] }) {
-		place.Peer.Position = i + 1
-		out = append(out, place.Peer)
+	out := host.OrderOnly(p.Order, p.ranks(), func(p PlaceView) bool { return chosen[p.ID] })
+	for i := range out {
+		out[i].Position = i + 1
 	}
 	return out
 }
 
 // ranks returns a function that gives the index of a place's group. The farthest group is 0.
 func (p Picture) ranks() func(PlaceView) int {
-	rankByLetter := map[string]int{"": order.Unmeasured}
+	rankByLetter := map[string]int{"": host.Unmeasured}
 	for i, g := range p.Groups {
 		rankByLetter[g.Letter] = i
 	}
@@ -90,7 +84,7 @@ func (p Picture) ranks() func(PlaceView) int {
 
 // Nearest returns the places in the nearest-first order in which calls try peers.
 func (p Picture) Nearest(places []PlaceView) []PlaceView {
-	near := order.Nearest(places, p.ranks())
+	near := host.NearestFirst(places, p.ranks())
 	for i := range near {
 		near[i].Position = i + 1
 	}

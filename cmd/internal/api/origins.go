@@ -39,7 +39,7 @@ type OriginList struct {
 
 // Unknown returns the samples whose origin is unknown.
 func (l OriginList) Unknown() OriginView {
-	if found := Matching(l.Origins, func(o OriginView) bool { return o.ID == "" }); len(found) > 0 {
+	if found := cli.Matching(l.Origins, func(o OriginView) bool { return o.ID == "" }); len(found) > 0 {
 		return found[0]
 	}
 	return OriginView{}
@@ -74,10 +74,10 @@ func (c *Client) Origins(ctx context.Context) (OriginList, error) {
 func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) (OriginView, error) {
 	text = spelling.FoldName(text)
 	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
-	if found := Matching(list.Origins, func(o OriginView) bool { return named(o) && !o.IsMember() }); len(found) == 1 {
+	if found := cli.Matching(list.Origins, func(o OriginView) bool { return named(o) && !o.IsMember() }); len(found) == 1 {
 		return found[0], nil
 	}
-	switch found := Matching(list.Members, named); len(found) {
+	switch found := cli.Matching(list.Members, named); len(found) {
 	case 0: // search the network below
 	case 1:
 		return found[0], nil

@@ -237,7 +237,7 @@ func (p Picture) lastError(service, provider string) *health.Check {
 // excludes reports whether the node has forwards for a service, and none of their allow lists matches the provider. If
 // the provider's roles are not known, any role:NAME entry counts as a match.
 func (p Picture) excludes(service string, provider ProviderView) bool {
-	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool {
+	forwards := cli.Matching(p.Self.Forwards, func(f ForwardView) bool {
 		mayCall := f.Local || !provider.Self
 		proxies := provider.Protocol == config.ProtocolTCP && p.ProxiesByWildcard(f, service)
 		return mayCall && (f.isFor(service) || proxies)
@@ -294,7 +294,7 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 	for _, name := range cli.KeysOf(byService) {
 		slices.SortFunc(byService[name], compareProviders)
 		entries = append(entries, ServiceEntry{
-			Service: name, Providers: byService[name], Available: len(Matching(byService[name], ProviderView.Available)),
+			Service: name, Providers: byService[name], Available: len(cli.Matching(byService[name], ProviderView.Available)),
 		})
 	}
 	return entries

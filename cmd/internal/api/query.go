@@ -170,7 +170,7 @@ func queryViewOf(reply *adminpb.QueryResponse) QueryView {
 
 // Answered returns the number of nodes that had a handler for the query.
 func (v QueryView) Answered() int {
-	return len(Matching(v.Answers, func(a AnswerView) bool { return !a.Unknown }))
+	return len(cli.Matching(v.Answers, func(a AnswerView) bool { return !a.Unknown }))
 }
 
 // Succeeded returns the number of answers that are not errors.

@@ -70,17 +70,6 @@ func beginsWith(id, text string) bool {
 	return err == nil && parsed.HasPrefix(text)
 }
 
-// Matching returns the elements of list for which keep is true.
-func Matching[T any](list []T, keep func(T) bool) []T {
-	var found []T
-	for _, element := range list {
-		if keep(element) {
-			found = append(found, element)
-		}
-	}
-	return found
-}
-
 // NoSuchPeer returns the error for text that matches no peer, with suggestions.
 func NoSuchPeer(peers []PeerView, text string) error {
 	names := cli.Map(peers, func(p PeerView) string { return p.Name })
@@ -106,7 +95,7 @@ func InState(peers []PeerView, state string) int { return len(peersIn(peers, sta
 
 // peersIn returns the server-mode peers in a state, or those flagged unreachable.
 func peersIn(peers []PeerView, state string) []PeerView {
-	return Matching(peers, func(p PeerView) bool {
+	return cli.Matching(peers, func(p PeerView) bool {
 		return p.Mode != ModeClient && p.hasState(state)
 	})
 }

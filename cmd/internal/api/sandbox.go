@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -105,7 +106,7 @@ func hiddenBy(mounts, name string) HiddenPath {
 // explainHiddenBackend corrects the advice of the finding for a backend that is down, which is about the first such
 // route.
 func (p Picture) explainHiddenBackend() {
-	down := Matching(p.Self.Routes, func(r RouteView) bool { return r.Down() && !r.Drain })
+	down := cli.Matching(p.Self.Routes, func(r RouteView) bool { return r.Down() && !r.Drain })
 	finding := slices.IndexFunc(p.Self.Status.Findings, func(f FindingView) bool { return f.Kind == health.Backend })
 	if len(down) == 0 || finding < 0 {
 		return

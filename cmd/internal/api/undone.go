@@ -21,10 +21,10 @@ func UndoneBy(changes []ChangeView, edited config.Config) (u Undone) {
 		switch {
 		case c.Status != ChangeApplied:
 		case c.Key == string(config.Route):
-			u.Drains = Matching(endedDrains(c), func(service string) bool { return !drains(edited, service) })
+			u.Drains = cli.Matching(endedDrains(c), func(service string) bool { return !drains(edited, service) })
 		case c.Key == "tags" && c.Old != "":
 			known := slices.Concat(strings.Split(c.New, ","), edited.Tags)
-			u.Tags = Matching(strings.Split(c.Old, ","), func(tag string) bool { return !slices.Contains(known, tag) })
+			u.Tags = cli.Matching(strings.Split(c.Old, ","), func(tag string) bool { return !slices.Contains(known, tag) })
 		}
 	}
 	return u

@@ -176,7 +176,7 @@ func (t *trial) settle(ctx context.Context) error {
 func (t *trial) since(at time.Time) []stateChange {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return api.Matching(t.heard, func(n stateChange) bool { return !n.at.Before(at) })
+	return cli.Matching(t.heard, func(n stateChange) bool { return !n.at.Before(at) })
 }
 
 // setDown records whether the nodes are down. allReport ignores the reports of a node that is down.

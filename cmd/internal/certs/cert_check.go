@@ -75,7 +75,7 @@ func reportDue(a *cli.App, due []api.DueView, format string, certs []api.ChainVi
 		}
 	}
 
-	unknown := len(api.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
+	unknown := len(cli.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
 	if len(due) == 0 {
 		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), skippedText(unknown))
 		return nil

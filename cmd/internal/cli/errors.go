@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -166,7 +165,7 @@ func nodeCode(err error) (int, bool) {
 		return ExitRefused, true
 	case errors.Is(err, node.ErrUnreachable):
 		return ExitUnreachable, true
-	case errors.Is(err, admin.ErrInvalid):
+	case errors.Is(err, node.ErrInvalid):
 		return ExitUsage, true
 	case HasNetwork(err), errors.Is(err, node.ErrNoNetwork), errors.Is(err, node.ErrFolderBusy):
 		return ExitFailed, true

@@ -134,3 +134,14 @@ func Map[T, R any](list []T, f func(T) R) (out []R) {
 	}
 	return out
 }
+
+// Matching returns the elements of list for which keep is true.
+func Matching[T any](list []T, keep func(T) bool) []T {
+	var found []T
+	for _, element := range list {
+		if keep(element) {
+			found = append(found, element)
+		}
+	}
+	return found
+}

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/preflight"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -111,7 +111,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 		overridden := current[i].Origin != "default" && !strings.HasPrefix(current[i].Origin, "file ")
 		if e.Value != current[i].Value && !overridden {
 			lostKeys = append(lostKeys, SettingName(e.Key))
-			loss.Unsafe = loss.Unsafe || preflight.IsRestriction(e.Key)
+			loss.Unsafe = loss.Unsafe || host.IsRestriction(e.Key)
 		}
 	}
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // version overrides the module's version. Set it at link time with
@@ -46,7 +46,7 @@ type VersionView struct {
 
 // BuildVersion returns the version of this binary, from the linker or the build information.
 func BuildVersion() VersionView {
-	view := VersionView{Go: runtime.Version(), ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
+	view := VersionView{Go: runtime.Version(), ProtocolMin: host.ProtocolVersion, ProtocolMax: host.ProtocolVersion}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}

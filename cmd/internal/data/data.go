@@ -1,6 +1,6 @@
 // Package data implements g2g data and signature, which manage a node's samples and data signature.
 // It uses the running node if there is one, and otherwise the data directory. Parsing input files
-// belongs to node/dataset.
+// belongs to cmd/internal/dataset.
 package data
 
 import (

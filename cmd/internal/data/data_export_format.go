@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/cmd/internal/dataset"
 )
 
 // layoutRows is the number of rows from which package dataset infers the layout of a table.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/dataset"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/cmd/internal/dataset"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // encodeAll returns the whole text for samples, which it passes to e in batches.

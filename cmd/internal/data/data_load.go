@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/cmd/internal/dataset"
 	"github.com/g2g-net/g2g/node/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/cmd/internal/dataset"
 )
 
 // readFailure explains why the input was rejected.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/dataset"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/dataset"
 )
 
 // A loadResultView is the JSON output of g2g data load.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 const (
@@ -45,12 +45,12 @@ func listenIn(dir string) (net.Listener, error) {
 }
 
 // listenElsewhere opens a socket in the way that a node opens its admin socket, which also works for a long path.
-// admin.SocketPath(pointerDir) then returns the socket's path.
+// host.AdminSocket(pointerDir) then returns the socket's path.
 func listenElsewhere(pointerDir string) (net.Listener, error) {
 	if err := os.MkdirAll(pointerDir, 0o700); err != nil {
 		return nil, err
 	}
-	l, _, err := admin.Listen(pointerDir)
+	l, _, err := host.ListenAdmin(pointerDir)
 	return l, err
 }
 
@@ -58,7 +58,7 @@ func listenElsewhere(pointerDir string) (net.Listener, error) {
 // because a demo that was killed leaves its socket behind.
 func runningIn(ctx context.Context, dir string) (path string, ok bool) {
 	var dialer net.Dialer
-	for _, path := range []string{filepath.Join(dir, demoSocket), admin.SocketPath(filepath.Join(dir, fallbackDir))} {
+	for _, path := range []string{filepath.Join(dir, demoSocket), host.AdminSocket(filepath.Join(dir, fallbackDir))} {
 		if conn, err := dialer.DialContext(ctx, "unix", path); err == nil {
 			_ = conn.Close()
 			return path, true

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // openSocket creates dir and opens a demo's control socket in it.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -132,7 +131,7 @@ func (r *networkReport) findingsOf(m *adminpb.Diagnosis, label string) (found []
 	evidence := "for the evidence, run g2g why " + label + r.atDir + "; "
 
 	switch {
-	case m.GetDead() == stale.Stalled.String(): // it still responds, but may not have noticed
+	case m.GetDead() == health.ReasonStalled: // it still responds, but may not have noticed
 		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: evidence + details}}
 	case m.GetDead() != "": // it may be running again, and held dead
 		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: evidence + r.absenceHint(m, label)}}
@@ -233,7 +232,7 @@ func (r *networkReport) coverage() string {
 
 // verdict returns an error if there is a problem, or if one cannot be ruled out.
 func (r *networkReport) verdict() error {
-	problems := api.Matching(r.rows, func(f Finding) bool { return f.Level == LevelProblem })
+	problems := cli.Matching(r.rows, func(f Finding) bool { return f.Level == LevelProblem })
 	gap := ""
 	switch {
 	case r.unchecked > 0:

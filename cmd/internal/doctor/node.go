@@ -13,8 +13,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -107,7 +107,7 @@ func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Pic
 func (d *doctor) running(ctx context.Context, node *api.Client, p api.Picture) {
 	s := p.Self.Status
 	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
-	socket := admin.SocketPath(d.dir)
+	socket := host.AdminSocket(d.dir)
 	if info, err := os.Stat(socket); err == nil && hasFileModes && info.Mode().Perm()&0o077 != 0 {
 		d.problem("socket", "chmod 600 "+cli.ShellWord(socket),
 			"%s has mode %04o: other users can control the node", socket, info.Mode().Perm())
@@ -151,7 +151,7 @@ func (d *doctor) configModified() bool {
 	if err != nil {
 		return false
 	}
-	socket, err := os.Stat(admin.SocketPath(d.dir))
+	socket, err := os.Stat(host.AdminSocket(d.dir))
 	return err == nil && file.ModTime().After(socket.ModTime())
 }
 

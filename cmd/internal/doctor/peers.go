@@ -14,10 +14,10 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -43,7 +43,7 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 			err = resolve(ctx, address)
 		}
 		if err != nil {
-			d.problem("addresses", admin.DNSAdvice+", or correct gossip.advertise",
+			d.problem("addresses", host.DNSAdvice+", or correct gossip.advertise",
 				"cannot resolve advertised address %s: %v", address, err)
 		}
 		kinds[kind]++
@@ -128,15 +128,15 @@ func seenElsewhere(host string, advertised []string) bool {
 func refusedLocally(ctx context.Context, advertised []string) (found []string) {
 	localAddrs, _ := net.InterfaceAddrs() // if this fails, no address counts as local and none is tested
 	for _, address := range advertised {
-		host, _, _ := net.SplitHostPort(address)
-		if !slices.ContainsFunc(localAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host+"/") }) {
+		ip, _, _ := net.SplitHostPort(address)
+		if !slices.ContainsFunc(localAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) {
 			continue
 		}
 		// Windows takes about 2 s to report a refusal.
 		conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", address)
 		if err == nil {
 			_ = conn.Close()
-		} else if admin.ConnectionRefused(err) {
+		} else if host.ConnectionRefused(err) {
 			found = append(found, "the advertised address "+address+" belongs to this machine, but nothing listens on that port")
 		}
 	}
@@ -170,21 +170,21 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 // peerStates warns of the servers that the node does not see as alive and reachable, and of shared names. It returns the
 // servers that are alive.
 func (d *doctor) peerStates(p api.Picture) []api.PeerView {
-	servers := api.Matching(p.Peers, func(peer api.PeerView) bool {
+	servers := cli.Matching(p.Peers, func(peer api.PeerView) bool {
 		return peer.Mode != api.ModeClient && peer.State != api.StateLeft && peer.State != api.StateEvicted
 	})
-	alive := api.Matching(servers, func(peer api.PeerView) bool { return peer.State == api.StateAlive })
+	alive := cli.Matching(servers, func(peer api.PeerView) bool { return peer.State == api.StateAlive })
 	if len(servers) == 0 && p.Self.Status.Peers.Left == 0 && !p.Self.Status.Isolated {
 		d.ok("peers", "the node has no known peers")
 	}
 
-	troubled := api.Matching(servers, func(peer api.PeerView) bool { return peer.State != api.StateAlive || peer.Unreachable })
+	troubled := cli.Matching(servers, func(peer api.PeerView) bool { return peer.State != api.StateAlive || peer.Unreachable })
 	for _, peer := range troubled[:min(len(troubled), maxPinged)] {
 		hint := "check that the peer is running and that this machine can connect to " + peer.DialTargets()
 		for _, f := range peer.DialFailures {
 			hint = adviceFor(f.Reason, f.Error, hint)
 		}
-		if peer.Reason == stale.Stalled.String() {
+		if peer.Reason == health.ReasonStalled {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
 		if i := slices.IndexFunc(p.Staleness.Peers, func(a api.AgeView) bool { return a.ID == peer.ID && a.Resumed }); i >= 0 {
@@ -208,8 +208,8 @@ func adviceFor(code reason.Code, failure, fallback string) string {
 		return "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers, " +
 			"or have the peer advertise an IPv6 address"
 	}
-	if admin.DNSFailure(failure) {
-		return admin.DNSAdvice
+	if host.DNSFailure(failure) {
+		return host.DNSAdvice
 	}
 	return fallback
 }
@@ -218,7 +218,7 @@ func adviceFor(code reason.Code, failure, fallback string) string {
 // signature from gossip, which can be arbitrarily old unless the peer is active. Any other peer must therefore have just
 // responded to a ping, which also bounds the number of requests.
 func dimensionSuspects(alive []api.PeerView, responsive map[string]bool) []api.PeerView {
-	return api.Matching(alive, func(peer api.PeerView) bool {
+	return cli.Matching(alive, func(peer api.PeerView) bool {
 		sameDimension := peer.Distance != nil || peer.DataSync == api.SyncSame
 		current := peer.Active || responsive[peer.ID]
 		return current && !sameDimension
@@ -309,7 +309,7 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
 		}
 		var code reason.Code
-		if admin.HasReason(err, reason.NoIPv4) {
+		if host.HasReason(err, reason.NoIPv4) {
 			code = reason.NoIPv4
 		}
 		d.warn("peers", adviceFor(code, err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))

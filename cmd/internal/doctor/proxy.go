@@ -17,7 +17,7 @@ import (
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
 	// The node's finding explains only the first backend that is down, and the others may need another fix.
 	var explained string
-	down := api.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Down() && !r.Drain })
+	down := cli.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Down() && !r.Drain })
 	if len(down) > 0 && d.reportedKind(health.Backend) {
 		explained = down[0].Service
 	}
@@ -147,7 +147,7 @@ func (d *doctor) reportForwardTest(f api.ForwardView) {
 	if _, failed := f.Failure(); failed {
 		failures := f.Checks[:1]
 		if f.ForMembers() {
-			failures = api.Matching(f.Checks, func(c health.Check) bool { return c.Cause != "" })
+			failures = cli.Matching(f.Checks, func(c health.Check) bool { return c.Cause != "" })
 		}
 		for _, c := range failures {
 			found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
@@ -159,7 +159,7 @@ func (d *doctor) reportForwardTest(f api.ForwardView) {
 		return
 	}
 
-	working := api.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
+	working := cli.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
 	d.ok("forward", "%s available for %s", cli.Count(len(working), "provider"), f.Service)
 	if f.Fallback != "" {
 		d.warn("forward", "on the provider, run g2g route add with --balance connection --replace",

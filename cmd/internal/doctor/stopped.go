@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -127,12 +127,12 @@ func (d *doctor) databases(ctx context.Context) error {
 
 // checkFree checks that a node could listen on address. The findings call the address by the name in setting.
 func (d *doctor) checkFree(setting, address string) {
-	if admin.SharesPort(address) {
+	if host.SharesPort(address) {
 		d.warn("ports", "choose a different port for "+setting,
 			"another program listens on the port of %s %s, so its clients may reach the node instead", setting, address)
 		return
 	}
-	l, err := admin.ListenForward(address, net.Listen)
+	l, err := host.ListenForward(address, net.Listen)
 	if err == nil {
 		_ = l.Close()
 		d.ok("ports", "%s %s is free", setting, address)
@@ -140,9 +140,9 @@ func (d *doctor) checkFree(setting, address string) {
 	}
 	hint := fmt.Sprintf("set %s to a different address; see g2g help config", setting)
 	switch forMembers := (config.Passage{Address: address}).MemberPort() != ""; {
-	case admin.AddressInUse(err) && forMembers:
+	case host.AddressInUse(err) && forMembers:
 		hint = "change the server's address and restart it, before you start the node"
-	case admin.AddressInUse(err):
+	case host.AddressInUse(err):
 		hint = "stop the process that is using the port, or choose a different port for " + setting
 	case errors.Is(err, syscall.ENOENT):
 		hint = "create the socket's directory, or " + hint

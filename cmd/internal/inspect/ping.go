@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // maxPings is the largest count that a node accepts.
@@ -71,7 +71,7 @@ func ping(a *cli.App, c *cobra.Command, peer api.PeerView, count int, format str
 		})
 	})
 	if err != nil && len(result.RoundTrips) == 0 {
-		return withPingHint(peer, err, admin.NotMember(err))
+		return withPingHint(peer, err, host.NotMember(err))
 	}
 
 	summarize(&result)

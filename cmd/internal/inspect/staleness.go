@@ -70,7 +70,7 @@ func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
 	}
 
 	separator := "\n"
-	for _, p := range api.Matching(s.Peers, func(p api.AgeView) bool { return p.State == api.StateDead }) {
+	for _, p := range cli.Matching(s.Peers, func(p api.AgeView) bool { return p.State == api.StateDead }) {
 		verb := "was declared dead:"
 		if p.Resumed {
 			verb = "is"

@@ -110,7 +110,7 @@ func errorFields(p api.Picture) []cli.Field {
 	slices.Sort(services)
 	fields := cli.Map(slices.Compact(services), func(service string) cli.Field { return errorField(p, service, "") })
 	for _, b := range p.Self.Balancers {
-		failing := api.Matching(b.Providers, func(v api.ShareView) bool { return v.MostlyErrors })
+		failing := cli.Matching(b.Providers, func(v api.ShareView) bool { return v.MostlyErrors })
 		if len(failing) > 0 && !slices.Contains(services, b.Service) {
 			fields = append(fields, errorField(p, b.Service, " on "+cli.ListFirst(cli.Map(failing, providerName))))
 		}

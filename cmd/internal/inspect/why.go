@@ -180,7 +180,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
 		Connection: connectionOf(peer), MemberAddress: peer.MemberAddress,
 		DataSync: peer.DataSync, whyData: whyDataSync(p, peer),
-		Waiting: cli.NonNil(api.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Peer == peer.ID })),
+		Waiting: cli.NonNil(cli.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Peer == peer.ID })),
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{

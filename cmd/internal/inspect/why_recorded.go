@@ -25,11 +25,11 @@ func explainRecorded(ctx context.Context, a *cli.App, node *api.Client, service,
 		return selector == service || (!tagged && strings.HasPrefix(selector, name+"?"))
 	}
 	proxied := isProxied(p, name, noPeer != nil)
-	p.Self.Routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Service == name })
-	p.Self.Forwards = api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
+	p.Self.Routes = cli.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Service == name })
+	p.Self.Forwards = cli.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
 		return matches(f.Service) || (proxied && p.ProxiesByWildcard(f, name))
 	})
-	p.Self.Balancers = cli.NonNil(api.Matching(p.Self.Balancers, func(b api.BalancerView) bool { return matches(b.Service) }))
+	p.Self.Balancers = cli.NonNil(cli.Matching(p.Self.Balancers, func(b api.BalancerView) bool { return matches(b.Service) }))
 
 	hasCalls := slices.ContainsFunc(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })
 	if len(p.Self.Routes)+len(p.Self.Forwards)+len(p.Self.Balancers) == 0 && !hasCalls {

@@ -126,8 +126,8 @@ func writeService(a *cli.App, p api.Picture, service, format string, fields []cl
 	name, _, _ := strings.Cut(service, "?")
 	view := whyServiceView{
 		Service: service, OK: ok, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
-		ServiceStats: cli.NonNil(api.Matching(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })),
-		Waiting:      cli.NonNil(api.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Service == name || api.IsWildcard(name) })),
+		ServiceStats: cli.NonNil(cli.Matching(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })),
+		Waiting:      cli.NonNil(cli.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Service == name || api.IsWildcard(name) })),
 	}
 	err := cli.WriteObject(a.Out, format, view, service, append(fields, api.WaitingFields(view.Waiting)...))
 	if err == nil && cli.IsTable(format) {

@@ -8,9 +8,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/liveness"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A whyAgeView holds the heartbeat data that determines the peer's state.
@@ -41,13 +40,13 @@ type verdictView struct {
 func (v *verdictView) exceeded() bool { return v.LimitMS > 0 && v.AgeMS >= v.LimitMS }
 
 // causeText explains each cause of a verdict.
-var causeText = map[liveness.Cause]string{
-	liveness.CauseExited:     "its process exited: its host closed a connection and refused new ones",
-	liveness.CauseRefused:    "connections were refused, and no member heard from it during the grace period",
-	liveness.CauseUnanswered: "calls went unanswered, and no member heard from it during the grace period",
-	liveness.CauseOverdue:    "calls failed, and its latest heartbeat was older than the failure threshold",
-	liveness.CauseStalled:    "it responded, but its latest heartbeat was older than the failure threshold",
-	liveness.CauseNoCalls:    "the client-mode peer stopped calling this node",
+var causeText = map[string]string{
+	health.CauseExited:     "its process exited: its host closed a connection and refused new ones",
+	health.CauseRefused:    "connections were refused, and no member heard from it during the grace period",
+	health.CauseUnanswered: "calls went unanswered, and no member heard from it during the grace period",
+	health.CauseOverdue:    "calls failed, and its latest heartbeat was older than the failure threshold",
+	health.CauseStalled:    "it responded, but its latest heartbeat was older than the failure threshold",
+	health.CauseNoCalls:    "the client-mode peer stopped calling this node",
 }
 
 // verdictOf converts a verdict for output. It returns nil if there is none.
@@ -57,7 +56,7 @@ func verdictOf(v *adminpb.Verdict) *verdictView {
 	}
 	return &verdictView{
 		Time:  time.UnixMilli(v.GetTimeMs()).UTC(),
-		Cause: v.GetCause(), Why: cmp.Or(causeText[liveness.Cause(v.GetCause())], v.GetCause()),
+		Cause: v.GetCause(), Why: cmp.Or(causeText[v.GetCause()], v.GetCause()),
 		AgeMS: v.GetAgeMs(), LimitMS: v.GetLimitMs(), OwnMS: v.GetOwnMs(),
 		Failures: v.GetFailures(), Witnesses: v.GetWitnesses(), Resumed: v.GetResumed(), HoldMS: v.GetHoldMs(),
 	}
@@ -98,7 +97,7 @@ func revivalText(peer api.PeerView, verdict *verdictView) string {
 	switch {
 	case verdict != nil && verdict.HoldMS > 0:
 		return "held dead for " + cli.Milliseconds(verdict.HoldMS) + " more after three failures, even if it returns"
-	case peer.Reason == stale.Stalled.String():
+	case peer.Reason == health.ReasonStalled:
 		return "two new heartbeats will mark the peer alive again"
 	}
 	return "a new heartbeat will mark the peer alive again"

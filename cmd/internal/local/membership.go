@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -67,11 +66,7 @@ func MembershipIn(dir string) (Membership, error) {
 
 // storedEviction returns why a stopped node's records say that it is no longer a member, or "".
 func storedEviction(d *store.Dir, genesis pki.Genesis, chain pki.Chain) string {
-	records, _ := d.Rulings(genesis) // a damaged file is refilled by peers when the node starts
-	ends, err := rulings.New(chain.Subject(), records).Set().Judge(chain)
-	if err == nil {
-		err = pki.Over(ends, time.Now())
-	}
+	err := d.CheckMembership(genesis, chain, time.Now())
 	if err == nil {
 		return ""
 	}

@@ -11,15 +11,15 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // PortHint explains a gossip, registration or forward port that is in use. The hint covers everything
 // that a second node on one machine needs, so that the next attempt works. Other errors are not changed.
 func PortHint(err error, dir string, c config.Config) error {
 	op, ok := errors.AsType[*net.OpError](err)
-	if !ok || !admin.AddressInUse(err) {
+	if !ok || !host.AddressInUse(err) {
 		return err
 	}
 	address, ok := op.Addr.(*net.TCPAddr)

@@ -11,9 +11,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/preflight"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,7 +32,7 @@ func StartingMembership(ctx context.Context, dir string) Membership {
 	if client, err := api.Dial(ctx, dir); err == nil {
 		defer client.Close()
 		seeds, _ := client.Services(ctx)
-		for _, s := range api.Matching(seeds, func(s api.ServiceView) bool { return s.Origin == api.OriginAdded }) {
+		for _, s := range cli.Matching(seeds, func(s api.ServiceView) bool { return s.Origin == api.OriginAdded }) {
 			m.seeds = append(m.seeds, s.Address)
 		}
 	}
@@ -52,11 +51,11 @@ func (m Membership) CheckConfig(c config.Config) (warning string, err error) {
 	if m.Mode == api.ModeClient {
 		mode = pki.Client
 	}
-	if err := cmp.Or(preflight.Check(c, mode, max(m.depth, 1)), admin.CheckBackends(m.dir, c.Routes...)); err != nil {
+	if err := cmp.Or(host.Preflight(c, mode, max(m.depth, 1)), host.CheckBackends(m.dir, c.Routes...)); err != nil {
 		return "", fmt.Errorf("a %s-mode node cannot start: %w", mode, err)
 	}
 	for depth := 2; m.depth == 0 && depth <= pki.MaxDepth; depth++ {
-		if err := preflight.Check(c, mode, depth); err != nil {
+		if err := host.Preflight(c, mode, depth); err != nil {
 			return fmt.Sprintf("a node whose admission chain has %d or more links cannot start: %v", depth, err), nil
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
@@ -120,22 +120,22 @@ func JoinFailure(err error) error {
 	}
 
 	switch {
-	case f.Code == cli.ExitUnreachable && admin.HasReason(err, reason.Proxy):
+	case f.Code == cli.ExitUnreachable && host.HasReason(err, reason.Proxy):
 		f.Hint = "check that the member is running; if this machine needs a proxy, check outbound.proxy " +
 			"(--outbound-proxy URL or env), and that the proxy allows that port"
-	case f.Code == cli.ExitUnreachable && admin.HasReason(err, reason.NoIPv4) && !admin.HasReason(err, reason.NAT64):
+	case f.Code == cli.ExitUnreachable && host.HasReason(err, reason.NoIPv4) && !host.HasReason(err, reason.NAT64):
 		f.Hint = "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers; " +
 			"or give a running member that advertises an IPv6 address with --at [ADDRESS]:PORT"
-	case f.Code == cli.ExitUnreachable && admin.DNSFailure(err.Error()):
-		f.Hint = admin.DNSAdvice + ", or give a running member's IP address with --at HOST:PORT"
+	case f.Code == cli.ExitUnreachable && host.DNSFailure(err.Error()):
+		f.Hint = host.DNSAdvice + ", or give a running member's IP address with --at HOST:PORT"
 	case f.Code == cli.ExitUnreachable:
 		f.Hint = "check that the member is running and its registration port is reachable, " +
 			"or try another member with --at HOST:PORT"
-	case admin.HasReason(err, reason.OldRelease):
+	case host.HasReason(err, reason.OldRelease):
 		f.Hint = "the token was not used; run this command again after that upgrade"
 	case f.Code == cli.ExitRefused:
 		f.Hint = "run g2g nominate on an existing member to issue a new token"
-		if admin.HasReason(err, reason.TokenRejected) { // an unauthenticated client is not given the reason
+		if host.HasReason(err, reason.TokenRejected) { // an unauthenticated client is not given the reason
 			f.Hint = "check that the token's issuer is running, or " + f.Hint
 		}
 	case cli.HasNetwork(err):

@@ -7,7 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/preflight"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // A MissingList describes a rule that serves no one because it lacks an allow list.
@@ -45,7 +45,7 @@ func MissingListsOfEnvironment(ctx context.Context, dir string) []MissingList {
 const fromVariable = "environment "
 
 func missingLists(c config.Config, originOf func(key string) string, atDir string) (missing []MissingList) {
-	for _, u := range preflight.Unlisted(c) {
+	for _, u := range host.Unlisted(c) {
 		remedy := "run " + u.Command + atDir + ", with '*' instead of the role for every member"
 		if variable, ok := strings.CutPrefix(originOf(u.Setting), fromVariable); ok {
 			remedy = "add the option allow=role:ROLE or allow=* to its entry in " + variable + ", and stop and start the node"

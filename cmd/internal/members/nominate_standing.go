@@ -11,7 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -123,7 +123,7 @@ func previousToken(ctx context.Context, a *cli.App, node *api.Client, next api.N
 		a.Warn("cannot compare the roles with those of earlier tokens: %s", cli.Reason(err))
 	}
 
-	earlier := api.Matching(all, func(n api.NominationView) bool { return n.Standing && n.Label == next.Label })
+	earlier := cli.Matching(all, func(n api.NominationView) bool { return n.Standing && n.Label == next.Label })
 	mayBeUnrelated := next.Label == "" && len(next.Roles) > 0
 	if len(earlier) == 0 || mayBeUnrelated {
 		return previous, false
@@ -155,7 +155,7 @@ func warnOfOtherRoles(a *cli.App, previous, issued api.NominationView, byFounder
 // tokens: its first advertised host with its registration port, its relays, then its other hosts.
 func registerAddresses(s api.StatusView, settings []api.SettingView) (out []string) {
 	configured := slices.ContainsFunc(settings, func(s api.SettingView) bool { return s.Key == "gossip.advertise" && s.Value != "" })
-	own := admin.RegisterAddresses(s.Advertised, configured, s.GossipAddress, s.RegisterAddress)
+	own := host.RegisterAddresses(s.Advertised, configured, s.GossipAddress, s.RegisterAddress)
 	for _, at := range slices.Insert(own, min(1, len(own)), s.Relay.RegisterAddresses()...) {
 		if !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
 			out = append(out, at)

@@ -189,7 +189,7 @@ func unlistedEffects(preview, later api.MembershipChangeView) []api.AdmissionVie
 	for _, m := range preview.Members {
 		listed[effect{m.ID, m.Action, m.RolesChange()}] = true
 	}
-	return api.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action, m.RolesChange()}] })
+	return cli.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action, m.RolesChange()}] })
 }
 
 // reportDifferences reports what a change did beyond its preview.

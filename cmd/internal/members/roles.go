@@ -90,14 +90,14 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		return err
 	}
 
-	members = api.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
+	members = cli.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
 	now := time.Now()
 	byToken := map[string][]api.AdmissionView{}
 	for _, m := range members {
 		byToken[m.TokenID] = append(byToken[m.TokenID], m)
 	}
 
-	tokens = api.Matching(tokens, func(t api.NominationView) bool {
+	tokens = cli.Matching(tokens, func(t api.NominationView) bool {
 		hasMembers := t.Standing && len(byToken[t.TokenID]) > 0
 		return t.HasGranted(false) && (t.State(now).Usable() || hasMembers)
 	})

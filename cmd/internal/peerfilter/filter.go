@@ -134,7 +134,7 @@ func (f Filter) matches(text string) bool {
 
 // Select returns the peers that match every filter.
 func Select(peers []api.PeerView, filters []Filter) []api.PeerView {
-	return api.Matching(peers, func(p api.PeerView) bool {
+	return cli.Matching(peers, func(p api.PeerView) bool {
 		return !slices.ContainsFunc(filters, func(f Filter) bool { return !f.fits(p) })
 	})
 }

@@ -57,7 +57,7 @@ func otherMissed(v api.QueryView) []api.MemberView {
 	for _, m := range v.Unanswered {
 		matches[m.ID] = true
 	}
-	return api.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
+	return cli.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
 }
 
 // describeQuery summarizes a result in one line.

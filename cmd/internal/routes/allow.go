@@ -117,7 +117,7 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 
 	for _, member := range members {
 		// A prefix of one entry needs no lookup, so it also works for a member that no node remembers.
-		if found := api.Matching(listed, func(entry string) bool { return hasIDPrefix(entry, member) }); len(found) == 1 {
+		if found := cli.Matching(listed, func(entry string) bool { return hasIDPrefix(entry, member) }); len(found) == 1 {
 			member = found[0]
 		} else if member, err = identify(ctx, a, member, api.ToRemove); err != nil {
 			return "", err
@@ -126,7 +126,7 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 	}
 
 	for _, list := range lists {
-		rest := api.Matching(list.Entries(), func(entry string) bool { return indexOfMember(ids, entry) < 0 })
+		rest := cli.Matching(list.Entries(), func(entry string) bool { return indexOfMember(ids, entry) < 0 })
 		if !list.IsSet() {
 			return "", &cli.Failure{
 				Why: errors.New("the rule has no allow list"), Hint: "name the members to allow with " + command + " MEMBER...", Code: cli.ExitFailed,
@@ -147,7 +147,7 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 
 	if i := slices.IndexFunc(ids, func(id string) bool { return indexOfMember(listed, id) < 0 }); i >= 0 {
 		hint := "nothing was changed; if you have edited the file, apply it with g2g reload"
-		if roles := api.Matching(listed, api.IsRole); len(roles) > 0 && !api.IsRole(ids[i]) {
+		if roles := cli.Matching(listed, api.IsRole); len(roles) > 0 && !api.IsRole(ids[i]) {
 			hint = "nothing was changed; if it has access through " + strings.Join(roles, " or ") + ", take the role away with g2g roles set"
 		}
 		return "", &cli.Failure{
@@ -188,6 +188,6 @@ func replaceList(old, list config.AllowList) config.AllowList {
 	if !list.IsSet() {
 		return list
 	}
-	kept := api.Matching(old.Entries(), func(entry string) bool { return indexOfMember(list.Entries(), entry) >= 0 })
+	kept := cli.Matching(old.Entries(), func(entry string) bool { return indexOfMember(list.Entries(), entry) >= 0 })
 	return config.Allow(withEntries(kept, list.Entries()...)...)
 }

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // checkBackendLinks refuses a new route whose backend leads to the admin socket through symbolic links, even while the
@@ -28,7 +28,7 @@ func checkBackendLinks(a *cli.App, added []config.Passage) error {
 			continue
 		}
 		route.Address = "unix:" + followLinks(route.Socket())
-		if err := admin.CheckBackends(dir, route); err != nil {
+		if err := host.CheckBackends(dir, route); err != nil {
 			return err
 		}
 	}

@@ -85,7 +85,7 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 		return err
 	}
 
-	api.WarnThrottled(a, api.Matching(p.Peers, func(peer api.PeerView) bool {
+	api.WarnThrottled(a, cli.Matching(p.Peers, func(peer api.PeerView) bool {
 		return slices.ContainsFunc(entries, func(e api.ServiceEntry) bool {
 			return slices.ContainsFunc(e.Providers, func(p api.ProviderView) bool { return p.ID == peer.ID })
 		})
@@ -123,12 +123,12 @@ func selectServices(entries []api.ServiceEntry, want pki.Selector) []api.Service
 	if i < 0 {
 		return nil
 	}
-	providers := api.Matching(entries[i].Providers, func(p api.ProviderView) bool { return pki.HasTags(p.Tags, want.Tags) })
+	providers := cli.Matching(entries[i].Providers, func(p api.ProviderView) bool { return pki.HasTags(p.Tags, want.Tags) })
 	if len(providers) == 0 {
 		return nil
 	}
 	return []api.ServiceEntry{{
-		Service: want.Service, Providers: providers, Available: len(api.Matching(providers, api.ProviderView.Available)),
+		Service: want.Service, Providers: providers, Available: len(cli.Matching(providers, api.ProviderView.Available)),
 	}}
 }
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -62,7 +62,7 @@ func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, befor
 // warnOfWaiting warns, once for each caller and service, of the sessions that have no path. A draining route has no hold,
 // so they are about to end, and would then pass for calls that have finished.
 func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
-	waiting := api.Matching(p.Self.Status.Waiting, func(s api.WaitingView) bool {
+	waiting := cli.Matching(p.Self.Status.Waiting, func(s api.WaitingView) bool {
 		return s.Side == api.SideServer && slices.Contains(w.services, s.Service)
 	})
 
@@ -76,7 +76,7 @@ func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
 		// Each of the caller's connections has an entry.
 		total := s
 		total.Sessions = 0
-		for _, o := range api.Matching(waiting, alike) {
+		for _, o := range cli.Matching(waiting, alike) {
 			total.Sessions += o.Sessions
 		}
 		a.Warn("%s: no path for %s; a draining route ends a session after 70 s without one", total.Subject(), cli.Milliseconds(s.SilentMS))
@@ -119,7 +119,7 @@ func (w *drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api
 			return p, err
 		}
 
-		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
+		accepting := cli.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
 		if len(accepting) > 0 {
 			return p, &cli.Failure{
 				Why: fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect",
@@ -146,7 +146,7 @@ func carriesGRPC(r api.RouteView) bool { return r.Protocol != config.ProtocolTCP
 // hasStopped reports whether a request failed because the node has stopped. Its socket outlives it briefly, and then
 // answers with an error that has no code of its own.
 func hasStopped(err error) bool {
-	return status.Code(err) == codes.Unavailable || admin.HasReason(err, reason.Stopped)
+	return status.Code(err) == codes.Unavailable || host.HasReason(err, reason.Stopped)
 }
 
 // callsLeft lists the calls and connections in flight by service, or returns "" if there are none.

@@ -111,7 +111,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	if err != nil {
 		return err
 	}
-	forwards := api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
+	forwards := cli.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
 		return slices.ContainsFunc(added, func(rule config.Passage) bool {
 			// A forward on port 0 is listed with the port that the system chose.
 			return rule.Service == f.Service && (rule.Address == f.Listen || strings.HasSuffix(rule.Address, ":0"))
@@ -162,7 +162,7 @@ func warnOfMembers(a *cli.App, f api.ForwardView, tested []api.ForwardView) {
 func warnOfSplitPorts(ctx context.Context, a *cli.App, node *api.Client, all, added []api.ForwardView) {
 	advice := ""
 	for _, f := range all {
-		neighbors := api.Matching(added, func(other api.ForwardView) bool { return other.Listen == f.Listen })
+		neighbors := cli.Matching(added, func(other api.ForwardView) bool { return other.Listen == f.Listen })
 		isAdded := slices.ContainsFunc(neighbors, func(other api.ForwardView) bool { return other.Service == f.Service })
 		isStandard := strings.HasPrefix(f.Service, "grpc.") // as reflection and health are; spares the others a test
 		if len(neighbors) == 0 || isAdded || !isStandard {

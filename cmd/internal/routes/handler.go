@@ -305,7 +305,7 @@ func listHandlers(ctx context.Context, a *cli.App, node *api.Client, format stri
 		return err
 	}
 	var rows []handlerView
-	for _, s := range api.Matching(running.Settings, func(s api.SettingView) bool { return s.Key == settingOf(handlerKind) }) {
+	for _, s := range cli.Matching(running.Settings, func(s api.SettingView) bool { return s.Key == settingOf(handlerKind) }) {
 		var c config.Config
 		if err := c.SetTables(s.Key, s.Value); err != nil {
 			return err

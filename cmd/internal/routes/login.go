@@ -27,7 +27,7 @@ func hasBoundSession(p api.Picture, service string) bool {
 
 // warnOfDrainedLogins warns of the login routes among those that now drain.
 func warnOfDrainedLogins(a *cli.App, drained []config.Passage) {
-	for _, route := range api.Matching(drained, isLogin) {
+	for _, route := range cli.Matching(drained, isLogin) {
 		a.Warn("%s refuses new logins, also after a restart; if it is your only way in, run g2g route drain %[1]s --undo before you log out",
 			route.Service)
 	}
@@ -35,7 +35,7 @@ func warnOfDrainedLogins(a *cli.App, drained []config.Passage) {
 
 // warnOfRemovedLogins warns of the login routes among those that c has removed, if a session still depends on them.
 func warnOfRemovedLogins(c *cobra.Command, a *cli.App, removed []config.Passage) {
-	for _, route := range api.Matching(removed, isLogin) {
+	for _, route := range cli.Matching(removed, isLogin) {
 		p, _ := api.Fetch(c.Context(), a) // a node that is not running has no sessions
 		if hasBoundSession(p, route.Service) {
 			a.Warn("the sessions through %s end after stop.timeout; if it is your only way in, add it again now", route.Service)

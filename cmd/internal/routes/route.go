@@ -70,7 +70,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			return err
 		}
 
-		routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool {
+		routes = cli.Matching(p.Self.Routes, func(r api.RouteView) bool {
 			return slices.ContainsFunc(added, func(rule config.Passage) bool { return rule.Service == r.Service })
 		})
 		pending := slices.ContainsFunc(routes, func(r api.RouteView) bool { return r.Health == health.Unchecked })

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 const ruleAddHelp = `
@@ -113,7 +113,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		}
 
 		if r.kind == config.Forward {
-			err = cmp.Or(r.checkDeletions(existing, added), checkNewPorts(existing, added, admin.SharesPort))
+			err = cmp.Or(r.checkDeletions(existing, added), checkNewPorts(existing, added, host.SharesPort))
 		} else {
 			err = checkBackendLinks(a, added)
 		}
@@ -132,7 +132,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 	}
 
 	for _, p := range added {
-		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
+		replaced := cli.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
@@ -289,7 +289,7 @@ func rulesFor(
 	kind config.RuleKind, existing []config.Passage, services []string, address string,
 ) (rules []config.Passage, err error) {
 	for _, service := range services {
-		found := api.Matching(existing, func(p config.Passage) bool {
+		found := cli.Matching(existing, func(p config.Passage) bool {
 			return (p.Service == service || p.Name() == service) && (address == "" || p.Address == address)
 		})
 		if len(found) == 0 {
@@ -302,7 +302,7 @@ func rulesFor(
 				Hint: fmt.Sprintf("run g2g %s list; g2g config view --origin shows where the rules come from", kind), Code: cli.ExitNobody,
 			}
 		}
-		rules = append(rules, api.Matching(found, func(p config.Passage) bool { return !slices.Contains(rules, p) })...)
+		rules = append(rules, cli.Matching(found, func(p config.Passage) bool { return !slices.Contains(rules, p) })...)
 	}
 	return rules, nil
 }

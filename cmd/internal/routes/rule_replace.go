@@ -37,7 +37,7 @@ func (r ruleRequest) deletedForwards(existing, added []config.Passage) []config.
 	if r.kind != config.Forward || !r.replace {
 		return nil
 	}
-	return api.Matching(existing, func(old config.Passage) bool {
+	return cli.Matching(existing, func(old config.Passage) bool {
 		replaced := slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })
 		continued := slices.ContainsFunc(added, func(p config.Passage) bool { return p.Service == old.Service && p.Address == old.Address })
 		return replaced && !continued

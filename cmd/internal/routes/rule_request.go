@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 )
@@ -75,8 +74,8 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 	r.given.Address = cmp.Or(at.Address, r.given.Address)
 
 	for _, r.given.Service = range services {
-		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
-		sameAddress := api.Matching(replaced, func(old config.Passage) bool { return old.Address == r.given.Address })
+		replaced := cli.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
+		sameAddress := cli.Matching(replaced, func(old config.Passage) bool { return old.Address == r.given.Address })
 		if len(sameAddress) > 0 {
 			replaced = sameAddress
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/pki"
@@ -33,7 +32,7 @@ type handlerNode interface {
 	HandlerEvents() iter.Seq[host.Event]
 	RestoreEvent(ctx context.Context, e host.Event, senderChain []byte) (host.Event, error)
 	Peers(ctx context.Context) ([]node.Peer, error)
-	Picture(ctx context.Context) (admin.Picture, error)
+	Picture(ctx context.Context) (host.Picture, error)
 	Tags() map[string]string
 	Info() node.Info
 	Stopping() <-chan struct{}

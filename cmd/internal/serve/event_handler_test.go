@@ -18,11 +18,10 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/host"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -60,8 +59,8 @@ func (n *fakeNode) Peers(context.Context) ([]node.Peer, error) {
 func (n *fakeNode) RestoreEvent(_ context.Context, e host.Event, _ []byte) (host.Event, error) {
 	return e, nil
 }
-func (n *fakeNode) Picture(context.Context) (admin.Picture, error) {
-	return admin.Picture{}, node.ErrBusy
+func (n *fakeNode) Picture(context.Context) (host.Picture, error) {
+	return host.Picture{}, node.ErrBusy
 }
 func (n *fakeNode) HoldDir() (func(), error)  { return func() {}, nil }
 func (n *fakeNode) Stopping() <-chan struct{} { return nil }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -192,7 +191,7 @@ func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Durati
 	switch entries := entriesRunning(h.currentEntries(), b.Run, e); {
 	case b.Started:
 		h.logInterrupted(b.Run, e)
-	case downtime > broadcasts.Life:
+	case downtime > host.BroadcastLife:
 		h.logLost(b.Run, e, "the node was stopped for too long")
 	case b.Ordinal < 0 || b.Ordinal >= len(entries):
 		h.logLost(b.Run, e, errEntryChanged.Error())

@@ -14,11 +14,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -67,7 +66,7 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		"long downtime": {func(h, sender *machine) {
 			h.stop()
 			sender.stop()
-			time.Sleep(broadcasts.Life + time.Second)
+			time.Sleep(host.BroadcastLife + time.Second)
 			sender.start()
 		}, lost, "stopped for too long"},
 		"damaged file": {func(h, _ *machine) {
@@ -203,15 +202,15 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 
 // Downtime counts from when the node stopped, not from when the queue last changed.
 func TestLongWaitIsNotDowntime(t *testing.T) {
-	// In both cases, v1 was queued more than broadcasts.Life ago, but the node was down for less than that.
+	// In both cases, v1 was queued more than host.BroadcastLife ago, but the node was down for less than that.
 	for name, down := range map[string]func(*machine){
 		"crash": func(h *machine) {
-			time.Sleep(broadcasts.Life + time.Second)
+			time.Sleep(host.BroadcastLife + time.Second)
 			h.kill()
 		},
 		"shutdown": func(h *machine) {
 			h.stop()
-			time.Sleep(broadcasts.Life - time.Second)
+			time.Sleep(host.BroadcastLife - time.Second)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

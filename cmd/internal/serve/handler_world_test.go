@@ -19,8 +19,8 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/pki"
 )
 

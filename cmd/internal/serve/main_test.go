@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestMain(m *testing.M) {

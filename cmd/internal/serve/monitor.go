@@ -13,7 +13,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/monitor"
 )
@@ -136,7 +135,7 @@ func (m *monitored) handOver() []host.Item {
 }
 
 func listenMonitor(address string, log *slog.Logger) (net.Listener, error) {
-	if admin.SharesPort(address) {
+	if host.SharesPort(address) {
 		log.Warn("another program also listens on the monitoring port, so its clients may reach this node instead; change one of the ports",
 			"address", address)
 	}

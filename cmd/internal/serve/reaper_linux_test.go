@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // As PID 1, the node reaps the orphans of its handlers and still gets each handler's exit status.

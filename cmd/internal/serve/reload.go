@@ -13,14 +13,14 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // reloadTimeout limits how long a reload waits for a busy node.
 const reloadTimeout = 10 * time.Second
 
-// A reloader implements [admin.Reloader] for the node of g2g serve.
+// A reloader implements [host.Reloader] for the node of g2g serve.
 type reloader struct {
 	a     *cli.App
 	dir   string
@@ -56,7 +56,7 @@ func (r *reloader) onHangup(ctx context.Context) {
 }
 
 // logUndone logs the warnings that a command would have printed for a reload with the given result.
-func (r *reloader) logUndone(settings []admin.Setting) {
+func (r *reloader) logUndone(settings []host.Setting) {
 	var changes []api.ChangeView
 	for _, s := range settings {
 		if s.Live && s.Pending != nil {
@@ -80,8 +80,8 @@ func (r *reloader) settings() config.Config {
 	return r.current
 }
 
-// Settings implements [admin.Reloader].
-func (r *reloader) Settings() ([]admin.Setting, error) {
+// Settings implements [host.Reloader].
+func (r *reloader) Settings() ([]host.Setting, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := r.load()
@@ -91,8 +91,8 @@ func (r *reloader) Settings() ([]admin.Setting, error) {
 	return r.compare(next), err
 }
 
-// Reload implements [admin.Reloader].
-func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
+// Reload implements [host.Reloader].
+func (r *reloader) Reload(ctx context.Context) ([]host.Setting, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := r.load()
@@ -151,13 +151,13 @@ func (r *reloader) apply(ctx context.Context, next config.Config) error {
 }
 
 // compare returns the settings in effect, with their differences from next. The caller holds mu.
-func (r *reloader) compare(next config.Loaded) []admin.Setting {
+func (r *reloader) compare(next config.Loaded) []host.Setting {
 	// Keys and Entries list the settings in the same order.
 	keys := config.Keys()
 	running := config.Loaded{Config: r.current}.Entries()
-	settings := make([]admin.Setting, len(keys))
+	settings := make([]host.Setting, len(keys))
 	for i, e := range next.Entries() {
-		s := admin.Setting{Key: e.Key, Value: running[i].Value, Origin: r.origins[e.Key], Live: keys[i].Live}
+		s := host.Setting{Key: e.Key, Value: running[i].Value, Origin: r.origins[e.Key], Live: keys[i].Live}
 		if e.Value != s.Value {
 			s.Pending, s.PendingOrigin = &e.Value, e.Origin
 		}
@@ -171,7 +171,7 @@ func (r *reloader) compare(next config.Loaded) []admin.Setting {
 
 // logChanges logs the settings that a reload has changed, and those that wait for a restart. The argument is the
 // result of compare from before the reload took effect.
-func (r *reloader) logChanges(before []admin.Setting) {
+func (r *reloader) logChanges(before []host.Setting) {
 	var changed, waiting []string
 	for _, s := range before {
 		switch {

@@ -150,7 +150,7 @@ func sameContents(a, b fs.FileInfo) bool {
 }
 
 // A restarter is the Options.Reloader of one run of the node. Its other methods let that node restart the process; see the
-// interface Program in node/internal/subsystem/restart.
+// interface Program in node/internal/restart.
 type restarter struct {
 	*reloader
 	process *process

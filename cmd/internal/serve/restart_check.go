@@ -20,9 +20,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/preflight"
+	"github.com/g2g-net/g2g/node/host"
 )
 
 // Before a restart, the node runs its own command line with the new binary and the hidden flag checkFlag. That process
@@ -114,7 +113,7 @@ func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRe
 	member := local.StartingMembership(ctx, o.dir)
 	_, cannotStart := member.CheckConfig(loaded.Config)
 	lacksLists := local.RejectMissingLists(local.MissingLists(loaded, a.AtDir(o.dir)))
-	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config), lacksLists); err != nil {
+	if err := cmp.Or(cannotStart, host.CheckEnvironment(loaded.Config), lacksLists); err != nil {
 		return err
 	}
 
@@ -147,18 +146,18 @@ func checkAddress(address string, held []string) error {
 	}
 
 	err := tryListen(address)
-	host, port, _ := net.SplitHostPort(address)
+	hostName, port, _ := net.SplitHostPort(address)
 	_, notNumeric := strconv.Atoi(port) // the path of a Unix socket
 	holdsPort := func(other string) bool { return strings.HasSuffix(other, ":"+port) }
-	if !admin.AddressInUse(err) || notNumeric != nil || !slices.ContainsFunc(held, holdsPort) {
+	if !host.AddressInUse(err) || notNumeric != nil || !slices.ContainsFunc(held, holdsPort) {
 		return err
 	}
 
 	// The node itself has the port at another address, so test the host by itself.
-	if err := tryListen(net.JoinHostPort(host, "0")); err != nil {
+	if err := tryListen(net.JoinHostPort(hostName, "0")); err != nil {
 		return err
 	}
-	if !isWildcard(host) {
+	if !isWildcard(hostName) {
 		return nil
 	}
 	return checkOtherHosts(port, held)
@@ -185,7 +184,7 @@ func checkOtherHosts(port string, held []string) error {
 		if err != nil || slices.Contains(own, prefix.Addr()) {
 			continue
 		}
-		if err := tryListen(net.JoinHostPort(prefix.Addr().String(), port)); admin.AddressInUse(err) {
+		if err := tryListen(net.JoinHostPort(prefix.Addr().String(), port)); host.AddressInUse(err) {
 			return err
 		}
 	}
@@ -195,7 +194,7 @@ func checkOtherHosts(port string, held []string) error {
 func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func tryListen(address string) error {
-	l, err := admin.ListenForward(address, net.Listen)
+	l, err := host.ListenForward(address, net.Listen)
 	if err != nil {
 		return err
 	}

@@ -205,7 +205,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 	switch v.Key {
 	case tagsKey:
 		tags, _ := node.ChangeTags(ctx, nil, nil) // only lists the tags, and an error only costs the hints
-		for _, t := range api.Matching(tags, func(t api.TagView) bool { return t.Origin == originSet }) {
+		for _, t := range cli.Matching(tags, func(t api.TagView) bool { return t.Origin == originSet }) {
 			a.Hint("%s=%s from g2g tags set stays in effect; to remove it, run g2g tags remove %[1]s%[3]s", t.Key, t.Value, a.AtDir(node.Dir))
 		}
 	case "relay.use":

@@ -121,5 +121,5 @@ func itemsOnlyIn(c api.ChangeView, list, other string) string {
 		return ""
 	}
 	others := strings.Split(other, ",")
-	return strings.Join(api.Matching(strings.Split(list, ","), func(item string) bool { return !slices.Contains(others, item) }), ", ")
+	return strings.Join(cli.Matching(strings.Split(list, ","), func(item string) bool { return !slices.Contains(others, item) }), ", ")
 }

@@ -72,7 +72,7 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 
 // overridden returns those of the keys whose tags were set on the running node, and so hide a change of the file.
 func overridden(tags []api.TagView, keys []string) []string {
-	return api.Matching(keys, func(key string) bool {
+	return cli.Matching(keys, func(key string) bool {
 		return slices.ContainsFunc(tags, func(t api.TagView) bool { return t.Key == key && t.Origin == originSet })
 	})
 }

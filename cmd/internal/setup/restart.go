@@ -229,7 +229,7 @@ func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport) {
 // warnOfLostTags names the tags that a restart has dropped. Release 0.8 did not store them, and a stored tag yields to a
 // change of the configuration.
 func warnOfLostTags(a *cli.App, before, after []string) {
-	lost := api.Matching(before, func(tag string) bool { return !slices.Contains(after, tag) })
+	lost := cli.Matching(before, func(tag string) bool { return !slices.Contains(after, tag) })
 	if len(lost) > 0 {
 		a.Warn("the node no longer has some tags from g2g tags set; to restore them, run g2g tags set %s%s", api.CommandLine(lost), a.AtDir(a.DirFlag))
 	}

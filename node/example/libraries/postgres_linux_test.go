@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A Go program with the role web reaches PostgreSQL through a sidecar's route, and its session survives certificate

@@ -8,7 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 

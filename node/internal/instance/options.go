@@ -14,15 +14,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/nat64"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
-	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/internal/transport"
 )
 
 // Options connects a node to the program that runs it. All fields are optional.
@@ -103,7 +104,7 @@ func (o Options) withDefaults() Options {
 // listenOnHost is net.Listen with a warning if another program shares the port. It listens despite the warning, because
 // otherwise the node could not start whenever that program had started first.
 func (o Options) listenOnHost(network, address string) (net.Listener, error) {
-	if admin.SharesPort(address) {
+	if sockfile.SharesPort(address) {
 		o.alerts.Warn("another program also listens on this port, so its clients may reach this node instead; change one of the ports",
 			"address", address)
 	}

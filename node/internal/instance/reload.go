@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/outbound"
+	"github.com/g2g-net/g2g/node/internal/replication"
+	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
-	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
-	"github.com/g2g-net/g2g/node/internal/subsystem/services"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -5,15 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
-	"github.com/g2g-net/g2g/node/preflight"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -31,9 +31,9 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 	if opt.Reloader == nil { // a program that has one reads the file itself
 		ignored = ignoredSettings(dir, cfg)
 	}
-	if restrictions := lists.Filter(ignored, preflight.IsRestriction); len(restrictions) > 0 {
+	if restricted := lists.Filter(ignored, IsRestriction); len(restricted) > 0 {
 		return nil, fmt.Errorf("start node: %w: %s restricts %s, but the Config has the default; read the file with config.Load, or remove the settings",
-			nodeerr.ErrInvalid, config.FileName, strings.Join(restrictions, ", "))
+			nodeerr.ErrInvalid, config.FileName, strings.Join(restricted, ", "))
 	}
 
 	if opt.Found != "" {
@@ -136,4 +136,12 @@ func (n *Instance) enter(ctx context.Context) error {
 		n.opt.alerts.Warn("ignoring Options.Found because the data directory belongs to another network", "network", m.Genesis.Name)
 	}
 	return nil
+}
+
+// IsRestriction reports whether the default of a setting can share more data, or allow more access, than a value that an
+// operator chose. A node must not start with the default by accident.
+func IsRestriction(key string) bool { return slices.Contains(restrictions, key) }
+
+var restrictions = []string{
+	"gossip.listen", "register.listen", "outbound.proxy", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
 }

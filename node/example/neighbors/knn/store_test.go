@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func check(t *testing.T, err error) {

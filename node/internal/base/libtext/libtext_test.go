@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func TestRefusalTextsOfGRPC(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // progress is how far an attempt has got. It starts over if gRPC retries the call by itself.

@@ -23,8 +23,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/memnet"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // These tests also fail if a version of gRPC changes the private fields that the package uses.

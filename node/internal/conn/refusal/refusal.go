@@ -71,3 +71,9 @@ func Of(err error) (why Reason, detail string) {
 	code, detail := reason.OfRefusal(s.Message())
 	return Reason(code), detail
 }
+
+// IsNotMember reports whether a call failed because one node does not accept the other as a member.
+func IsNotMember(err error) bool {
+	why, _ := Of(err)
+	return why != None
+}

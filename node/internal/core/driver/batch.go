@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
 // A batch is one write of the node's state, together with everything that waits for it.

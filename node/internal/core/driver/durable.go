@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
 // MaxUnsaved limits the operations whose changes wait for the disk.

@@ -1,6 +1,6 @@
 package driver
 
-import "github.com/g2g-net/g2g/node/gossip"
+import "github.com/g2g-net/g2g/node/internal/gossip"
 
 const MaxTokenChanges = gossip.MaxTokenChanges
 

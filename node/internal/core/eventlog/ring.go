@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
 const (

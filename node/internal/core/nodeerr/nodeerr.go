@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/trust/allow"
-	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 

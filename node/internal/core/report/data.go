@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
 

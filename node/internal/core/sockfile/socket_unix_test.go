@@ -10,7 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 // A forward's Unix socket replaces a stale socket, but not a live one, an empty file or a link. It has mode 0600 before

@@ -6,8 +6,8 @@ package summary
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/view"
 )
 
 const (

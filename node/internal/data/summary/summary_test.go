@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/view"
 )
 
 // internalInterface matches the interfaces to a host's own containers and virtual machines. Many

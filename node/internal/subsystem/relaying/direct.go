@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/direct"
-	"github.com/g2g-net/g2g/node/internal/conn/outbound"
+	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
 

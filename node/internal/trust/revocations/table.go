@@ -15,8 +15,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/records"
-	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 

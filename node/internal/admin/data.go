@@ -1,0 +1,202 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// maxDrawn limits the samples in one DrawData request.
+const maxDrawn = 1000
+
+// ShowSignature returns a node's full data signature.
+func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRequest) (*adminpb.ShowSignatureResponse, error) {
+	var id pki.ID
+	if pb.GetPeer() != "" {
+		var err error
+		if id, err = pki.ParseID(pb.GetPeer()); err != nil {
+			return nil, invalidf("show signature: %v", err)
+		}
+	}
+	sig, err := s.node.ShowSignature(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	resp := &adminpb.ShowSignatureResponse{
+		Id: sig.ID.String(), Name: sig.Name, Sequence: sig.Sequence, AgeMs: millis(sig.Age), Count: sig.Count, Dimension: count(sig.Dimension),
+		Mean: sig.Mean, Histogram: sig.Histogram, Short: sig.IsShort(), Published: sig.Published,
+	}
+	if sig.Comparable {
+		resp.Distance = &sig.Distance
+	}
+	return resp, nil
+}
+
+// PublishSignature publishes an application's data signature and echoes its content hash.
+func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSignatureRequest) (*adminpb.PublishSignatureResponse, error) {
+	sequence, err := s.node.PublishWithHash(ctx, pb.GetMean(), pb.GetHistogram(), pb.GetCount(), pb.GetHash())
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.PublishSignatureResponse{Sequence: sequence, Hash: pb.GetHash()}, nil
+}
+
+// errNoCommit reports a load whose stream ended without a commit.
+var errNoCommit = errors.New("load data: the stream ended without a commit, so nothing was loaded")
+
+// loadStreamError returns errNoCommit if a load's stream has ended, and any other error unchanged.
+func loadStreamError(err error) error {
+	if errors.Is(err, io.EOF) {
+		return invalid{errNoCommit}
+	}
+	return err
+}
+
+// LoadOptions select what a load does.
+type LoadOptions struct{ Replace, DryRun bool }
+
+type loadStream = grpc.ClientStreamingServer[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
+
+// LoadData loads a stream of samples.
+func (s *service) LoadData(stream loadStream) error {
+	return s.receiveSamples(stream, LoadOptions{})
+}
+
+// PreviewData reports what LoadData would do.
+func (s *service) PreviewData(stream loadStream) error {
+	return s.receiveSamples(stream, LoadOptions{DryRun: true})
+}
+
+// receiveSamples loads the batches of a stream, up to the one that commits, and sends the result to
+// the client. The first message says whether the samples replace the stored ones.
+func (s *service) receiveSamples(stream loadStream, opt LoadOptions) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return loadStreamError(err)
+	}
+	opt.Replace = first.GetReplace()
+
+	loaded, err := s.node.LoadSamples(stream.Context(), opt, func() (batch report.Batch, err error) {
+		// The first message has been received already, and is also the first batch.
+		pb := first
+		first = nil
+		if pb == nil {
+			if pb, err = stream.Recv(); err != nil {
+				return batch, loadStreamError(err)
+			}
+		}
+		return report.Batch{
+			Samples: lists.Map(pb.GetSamples(), (*adminpb.Sample).GetValues), Columns: pb.GetColumns(), More: !pb.GetCommit(),
+		}, nil
+	})
+	if wasCut(stream.Context(), err) {
+		return fmt.Errorf("%w; nothing was loaded", tasks.ErrCut)
+	}
+	if err != nil {
+		return err
+	}
+
+	stat := statOf(loaded.Stat)
+	stat.OverCapacity = loaded.Displaced > 0
+	return stream.SendAndClose(&adminpb.LoadDataResponse{
+		Added: count(loaded.Added), Duplicates: count(loaded.Duplicates), Removed: count(loaded.Removed), Stat: stat,
+	})
+}
+
+// ClearData removes samples.
+func (s *service) ClearData(ctx context.Context, req *adminpb.ClearDataRequest) (*adminpb.ClearDataResponse, error) {
+	removed, err := s.node.ClearData(ctx, req.GetReceived())
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.ClearDataResponse{Removed: count(removed)}, nil
+}
+
+// PurgeData deletes the samples of a former member, or those whose origin is unknown.
+func (s *service) PurgeData(ctx context.Context, req *adminpb.PurgeDataRequest) (*adminpb.PurgeDataResponse, error) {
+	var origin pki.ID // zero for an unknown origin
+	if req.GetUnknown() != (req.GetOrigin() == "") {
+		return nil, invalidf("purge data: set either origin or unknown")
+	}
+	if !req.GetUnknown() {
+		var err error
+		if origin, err = pki.ParseID(req.GetOrigin()); err != nil {
+			return nil, invalidf("purge data: %v", err)
+		}
+	}
+	removed, err := s.node.PurgeSamples(ctx, origin, req.GetFounderSignature())
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.PurgeDataResponse{Removed: count(removed)}, nil
+}
+
+// DataOrigins streams the nodes that loaded the stored samples.
+func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerStreamingServer[adminpb.DataOrigin]) error {
+	origins, err := s.node.DataOrigins(stream.Context())
+	for i := 0; err == nil && i < len(origins); i++ {
+		pb := &adminpb.DataOrigin{Count: count(origins[i].Count)}
+		pb.Id = textOf(origins[i].ID)
+		err = stream.Send(pb)
+	}
+	return err
+}
+
+// DataStat reports how much data the node stores.
+func (s *service) DataStat(ctx context.Context, _ *adminpb.DataStatRequest) (*adminpb.DataStatResponse, error) {
+	stat, err := s.node.DataStat(ctx)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.node.SampleState()
+	if err != nil {
+		return nil, err
+	}
+
+	resp := statOf(stat)
+	resp.Source, resp.Rate = s.node.DataSettings()
+	resp.Hash = hashText(state.Hash)
+	resp.Columns = state.Columns
+	resp.SwappedColumns = state.SwappedColumns
+	resp.OverCapacity = state.OverCapacity
+	return resp, nil
+}
+
+// hashText formats a content hash. It returns "" for 0, which means that there is none.
+func hashText(hash uint64) string {
+	if hash == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", hash)
+}
+
+func statOf(stat DataStat) *adminpb.DataStatResponse {
+	return &adminpb.DataStatResponse{Count: count(stat.Count), Dimension: count(stat.Dimension), Bytes: stat.Bytes, Received: count(stat.Received)}
+}
+
+// DrawData draws samples at random.
+func (s *service) DrawData(pb *adminpb.DrawDataRequest, stream grpc.ServerStreamingServer[adminpb.Sample]) error {
+	n := max(1, pb.GetCount())
+	if n > maxDrawn {
+		return invalidf("draw data: count %d exceeds the limit of %d samples", n, maxDrawn)
+	}
+	samples, err := s.node.DrawData(stream.Context(), int(n))
+	if err != nil {
+		return err
+	}
+	for _, sample := range samples {
+		if err := stream.Send(&adminpb.Sample{Values: sample}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,394 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/base/tasks"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// noon is the fixed time of all test snapshots.
+var noon = time.Unix(1_790_000_000, 0).UTC()
+
+// seededRand returns a random source that is determined by label.
+func seededRand(label string) *rand.ChaCha8 { return rand.NewChaCha8(sha256.Sum256([]byte(label))) }
+
+// testIdentity returns an identity that is determined by name.
+func testIdentity(t testing.TB, name string) *pki.Identity {
+	t.Helper()
+	i, err := pki.NewIdentity(seededRand(name))
+	testutil.NoError(t, err)
+	return i
+}
+
+// A world is a test network. The founder key admitted ada, who admitted the servers bob and carol and the client dan.
+type world struct {
+	genesis               pki.Genesis
+	founder               *pki.Identity
+	ada, bob, carol, dan  *pki.Identity
+	adaChain              pki.Chain
+	serverToken, danToken pki.Token
+}
+
+func newWorld(t testing.TB) world {
+	t.Helper()
+	w := world{
+		founder: testIdentity(t, "founder"), ada: testIdentity(t, "ada"), bob: testIdentity(t, "bob"), carol: testIdentity(t, "carol"), dan: testIdentity(t, "dan"),
+	}
+	var err error
+	w.genesis, err = pki.Found(seededRand("nonce"), w.founder, "testnet", noon)
+	testutil.NoError(t, err)
+	w.adaChain, err = pki.AdmitRoot(w.founder, w.genesis, w.ada.Key(), noon)
+	testutil.NoError(t, err)
+	w.serverToken = w.token(t, pki.Server)
+	w.danToken = w.token(t, pki.Client)
+	return w
+}
+
+// token returns a token that ada issued, which is determined by mode and expires an hour after noon.
+func (w world) token(t testing.TB, mode pki.Mode) pki.Token {
+	t.Helper()
+	token, err := pki.NewToken(seededRand("token "+mode.String()), mode, noon.Add(time.Hour), w.genesis.Network(), w.ada.ID(), []string{"10.0.0.1:7402"})
+	testutil.NoError(t, err)
+	return token
+}
+
+// nomination returns ada's public record of a token. The token has two uses, and bob has taken one.
+func (w world) nomination(token pki.Token) pki.Nomination {
+	return pki.Nomination{
+		Network: w.genesis.Network(), Nominator: w.ada.Key(), TokenKey: token.Key(), Mode: token.Mode,
+		MayNominate: token.Mode == pki.Server, NotBefore: noon.Unix(), NotAfter: noon.Add(time.Hour).Unix(), Uses: 2, Label: "shelf",
+		Version: 2, Used: 1, Users: []pki.TokenUse{{Joiner: w.bob.ID(), At: noon.Unix() + 5}},
+	}
+}
+
+// peer returns a peer that ada admitted with token. Its latest heartbeat is 400 ms old at noon.
+func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Token, state view.State) gossip.Peer {
+	t.Helper()
+	chain, err := w.adaChain.Admit(w.ada, who.Key(), w.nomination(token), noon)
+	testutil.NoError(t, err)
+	return gossip.Peer{
+		Entry: view.Entry{
+			Contact: &view.Contact{
+				ID: who.ID(), Key: who.Key(), Name: name, Mode: token.Mode, Sequence: 3, Epoch: 9, Incarnation: 4, LeafEnds: noon.Add(2 * time.Hour).Unix(),
+				Addresses: []string{"10.0.0.2:7401"}, Services: []string{"10.9.9.9:80"}, Chain: chain,
+			},
+			BeatSequence: 65, FirstSeen: noon.Add(-time.Minute), State: state,
+		},
+		Age: 400 * time.Millisecond, Limit: 10 * time.Second,
+	}
+}
+
+// picture returns the state of ada's node, one second after its gossip snapshot was taken. The node is isolated.
+// Its peers are carol (named node-a, active), bob (named node-b, dead) and the client dan (also named node-b).
+func (w world) picture(t testing.TB) Picture {
+	t.Helper()
+	bob := w.peer(t, w.bob, "node-b", w.serverToken, view.Dead)
+	bob.Reason, bob.Unreachable = "silent", true
+	carol := w.peer(t, w.carol, "node-a", w.serverToken, view.Alive)
+	carol.Active, carol.LastExchange = true, noon
+	dan := w.peer(t, w.dan, "node-b", w.danToken, view.Alive)
+	return Picture{
+		Gossip: &gossip.Snapshot{
+			At: noon, Contact: &view.Contact{Addresses: []string{"10.0.0.1:7401"}}, Sequence: 7, Age: 200 * time.Millisecond,
+			Peers: []gossip.Peer{bob, dan, carol}, Active: []pki.ID{w.carol.ID()}, Observed: []string{"10.0.0.1"},
+			Disagree: []pki.ID{w.carol.ID(), w.founder.ID()}, Isolated: true,
+			Nominations: []tokens.Sealed{{Nomination: w.nomination(w.serverToken)}, {Nomination: w.nomination(w.danToken)}},
+			Bound:       stale.Bound{Limit: 10 * time.Second, N: 1, Mean: 1500 * time.Microsecond, StdDev: time.Millisecond, Stretch: 2.5, Floor: 2 * time.Second},
+		},
+		ID: w.ada.ID(), Name: "ada", Genesis: w.genesis, Chain: w.adaChain, Version: "v0.1.0",
+		Started: noon.Add(-time.Hour), Now: noon.Add(time.Second),
+		GossipAddress: "[::]:7401", RegisterAddress: "[::]:7402", AdminAddress: "/a/admin.sock",
+		Leaf: pki.LeafClaims{Epoch: 5, NotBefore: noon, NotAfter: noon.Add(time.Hour)},
+		Leaves: map[pki.ID]pki.LeafClaims{
+			w.carol.ID(): {Epoch: 9, NotBefore: noon, NotAfter: noon.Add(time.Minute)},
+			w.bob.ID():   {Epoch: 8, NotBefore: noon, NotAfter: noon.Add(time.Minute)}, // bob has since announced a newer one
+		},
+	}
+}
+
+// fakeNode returns the values in its fields, and records the arguments of its calls.
+type fakeNode struct {
+	Node // nil; for the methods that no test calls
+
+	mu      sync.Mutex
+	picture Picture
+	err     error
+	panics  bool
+	asked   gossip.NominateRequest // the argument of Nominate
+	text    string                 // the arguments of the latest call that records them, such as Revoke, Join or Query
+	token   pki.Token
+	result  pki.Nomination // what Nominate and Revoke return
+	joined  Joined
+	left    bool
+	turn    atomic.Uint64
+}
+
+// answer returns the configured error, or panics if panics is set.
+func (f *fakeNode) answer() error {
+	if f.panics {
+		panic("told to")
+	}
+	return f.err
+}
+
+func (f *fakeNode) Picture(context.Context) (Picture, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.picture, f.answer()
+}
+
+func (f *fakeNode) Turn() uint64 { return f.turn.Load() }
+
+func (f *fakeNode) Nominate(_ context.Context, req gossip.NominateRequest) (pki.Token, pki.Nomination, error) {
+	f.asked = req
+	return f.token, f.result, f.answer()
+}
+
+func (*fakeNode) ChangeTags(context.Context, map[string]string, []string) ([]Tag, error) {
+	return nil, nil
+}
+func (*fakeNode) Broadcast(context.Context, string, []byte) error { return nil }
+
+func (*fakeNode) Backup(context.Context, io.Writer, BackupOptions) error { return nil }
+
+func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
+
+func (*fakeNode) Rule(context.Context, RuleRequest) (Ruled, error) { return Ruled{}, nil }
+
+func (*fakeNode) Admissions(context.Context, string) (Admissions, error) { return Admissions{}, nil }
+
+func (*fakeNode) Audit(context.Context, bool) (access.Audit, error) { return access.Audit{}, nil }
+
+func (f *fakeNode) Revoke(_ context.Context, id string) (pki.Nomination, error) {
+	f.text = id
+	return f.result, f.answer()
+}
+
+func (f *fakeNode) Join(_ context.Context, token pki.Token, at string) (Joined, error) {
+	f.text = token.ID().String() + " at " + at
+	return f.joined, f.answer()
+}
+
+func (f *fakeNode) Found(_ context.Context, network string, _ []pki.Mode) (Founded, error) {
+	f.text = network
+	return Founded{Network: "a " + network, TokenLife: time.Minute}, f.answer()
+}
+
+func (f *fakeNode) Leave(context.Context) error {
+	f.left = true
+	return f.answer()
+}
+
+// serve runs the node's admin API on a real socket in a temporary directory, until the test ends. It returns a
+// client and the server's ring of events.
+func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
+	t.Helper()
+	conn, ring := serveConn(t, node)
+	return adminpb.NewAdminClient(conn), ring
+}
+
+// serveConn is like serve, but returns the connection.
+func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
+	t.Helper()
+	dir := t.TempDir()
+	l, path, err := sockfile.Listen(dir)
+	testutil.NoError(t, err)
+	if path != sockfile.SocketPath(dir) {
+		t.Errorf("sockfile.Listen returned %q, but sockfile.SocketPath returns %q", path, sockfile.SocketPath(dir))
+	}
+	ring := eventlog.NewRing()
+	server := NewServer(node, ring, NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(l) }()
+	conn, err := grpc.NewClient("passthrough:///admin", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "unix", path)
+		}))
+	testutil.NoError(t, err)
+	t.Cleanup(func() {
+		ring.Close()
+		server.GracefulStop() // hangs if a stream does not end when the ring is closed
+		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+			t.Error(err)
+		}
+		_ = conn.Close()
+	})
+	return conn, ring
+}
+
+// wantStatus checks that err has exactly the given code and message.
+func wantStatus(t testing.TB, err error, code codes.Code, text string) {
+	t.Helper()
+	if s := status.Convert(err); s.Code() != code || s.Message() != text {
+		t.Errorf("got %s %q, want %s %q", s.Code(), s.Message(), code, text)
+	}
+}
+
+// fakeStream is the server's side of a stream. Send blocks until the test reads from out.
+type fakeStream[T any] struct {
+	grpc.ServerStream
+	ctx context.Context
+	out chan *T
+}
+
+func newStream[T any](ctx context.Context) fakeStream[T] {
+	return fakeStream[T]{ctx: ctx, out: make(chan *T)}
+}
+
+func (s fakeStream[T]) Context() context.Context { return s.ctx }
+
+func (s fakeStream[T]) Send(m *T) error {
+	select {
+	case s.out <- m:
+		return nil
+	case <-s.ctx.Done():
+		return s.ctx.Err()
+	}
+}
+
+func (f *fakeNode) Rotate(_ context.Context, revoke bool) (Rotated, error) {
+	r := Rotated{Leaf: f.picture.Leaf}
+	if revoke {
+		r.MinEpoch, r.Redialled = r.Leaf.Epoch, 3
+	}
+	return r, f.err
+}
+
+func (f *fakeNode) Ping(_ context.Context, _ pki.ID, count int, report func(time.Duration, error) error) error {
+	for range count {
+		if err := report(1500*time.Microsecond, nil); err != nil {
+			return err
+		}
+	}
+	return f.err
+}
+
+func (f *fakeNode) Find(context.Context, string, pki.Selector) error { return f.err }
+
+func (f *fakeNode) Members(context.Context, string, map[string]string) (Members, error) {
+	return Members{}, f.err
+}
+
+func (f *fakeNode) Query(_ context.Context, q fanout.Query) (fanout.Result, error) {
+	f.text = fmt.Sprintf("%s %q %d %s %t", q.Name, q.Question, q.Fanout, q.Budget, q.Links)
+	return fanout.Result{
+		Answers: []fanout.Answer{{ID: f.picture.ID, Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb", Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}}}},
+		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5,
+	}, f.err
+}
+
+func (f *fakeNode) Services(context.Context) ([]gossip.Service, error) {
+	return []gossip.Service{{Address: "members.example.org:7401", Origin: "config", Visits: 2}}, f.err
+}
+
+func (f *fakeNode) AddService(context.Context, string) error { return f.err }
+
+func (f *fakeNode) PublishWithHash(_ context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
+	f.text = fmt.Sprint(mean, histogram, count, hash)
+	return 8, f.err
+}
+
+func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error) {
+	if id.IsZero() {
+		return Signature{Name: "ada", Sequence: 3}, f.err
+	}
+	return Signature{
+		ID: id, Name: "bob", Sequence: 4, Age: time.Second, Published: true, Distance: 0.5, Comparable: true,
+		Signature: signature.Signature{Dimension: 200, Mean: []float32{1}, Histogram: []float32{2}, Count: 5},
+	}, f.err
+}
+
+// LoadSamples records the batches in f.text, or "given up" if next fails. It returns fixed totals.
+func (f *fakeNode) LoadSamples(_ context.Context, opt LoadOptions, next func() (report.Batch, error)) (Loaded, error) {
+	f.text = ""
+	for more := true; more; {
+		batch, err := next()
+		if err != nil {
+			f.text = "given up"
+			return Loaded{}, err
+		}
+		f.text += fmt.Sprint(batch.Samples)
+		more = batch.More
+	}
+
+	loaded := Loaded{Added: 2, Duplicates: 1, Stat: DataStat{Count: 9, Dimension: 2, Bytes: 72}}
+	if opt.Replace {
+		loaded.Removed = 5
+	}
+	return loaded, f.err
+}
+
+func (f *fakeNode) ClearData(_ context.Context, received bool) (int, error) {
+	if received {
+		return 4, f.err
+	}
+	return 9, f.err
+}
+
+func (f *fakeNode) PurgeSamples(context.Context, pki.ID, []byte) (int, error) { return 0, f.err }
+
+func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
+
+func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
+
+func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
+
+func (*fakeNode) RecheckData() {}
+
+func (f *fakeNode) SampleState() (report.SampleState, error) { return report.SampleState{}, f.err }
+
+func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
+	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err
+}
+
+func (f *fakeNode) DrawData(_ context.Context, n int) ([][]float32, error) {
+	return make([][]float32, n), f.err
+}
+
+func (f *fakeNode) RemoveService(context.Context, string) error { return f.err }
+
+func (f *fakeNode) Counters() []Counter {
+	return []Counter{{Name: "saves", Value: 3}, {Name: "asked", Method: "/g2g.v1.Gossip/Ping", Value: 5}}
+}
+
+func (f *fakeNode) Config() Config { return Config{} }
+
+func (f *fakeNode) ReloadConfig(context.Context) ([]Setting, error) { return nil, f.answer() }
+
+func (f *fakeNode) Forget(context.Context, []pki.ID) (Forgotten, error) {
+	return Forgotten{}, f.answer()
+}
+
+func (f *fakeNode) JoinRetry() error { return f.answer() }
+
+func (*fakeNode) ChangeRoles(context.Context, RolesRequest) (Ruled, error) { return Ruled{}, nil }

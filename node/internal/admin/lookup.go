@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/internal/wire"
+	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// peersPerMessage keeps a Members message below MaxMessage, even with the largest records.
+const peersPerMessage = 128
+
+// Members is a list of the members of the whole network. See lookup.Listing for its fields.
+type Members struct {
+	Records    []wire.Record
+	Coverage   fanout.Coverage
+	Reached    int
+	Missed     []fanout.Member
+	Exhaustive bool
+}
+
+// Find looks up a peer or a service beyond the view.
+func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.FindResponse, error) {
+	if (pb.GetPeer() == "") == (pb.GetService() == "") {
+		return nil, invalidf("find: specify either a peer or a service")
+	}
+	var selector pki.Selector
+	if pb.GetService() != "" {
+		var err error
+		if selector, err = parseRuleSelector(pb.GetService()); err != nil {
+			return nil, invalidf("find: %w", err)
+		}
+	}
+	if selector.Service == provider.AnyService { // a proxy looks up each service when a request names it
+		return &adminpb.FindResponse{}, nil
+	}
+	err := s.node.Find(ctx, pb.GetPeer(), selector)
+	if errors.Is(err, lookup.ErrInconclusive) {
+		return &adminpb.FindResponse{Incomplete: lookup.ErrInconclusive.Error()}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.FindResponse{}, nil
+}
+
+// Members streams the members of the whole network. The last message says how complete the list is.
+func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
+	members, err := s.node.Members(stream.Context(), spelling.FoldName(pb.GetPeer()), pb.GetTags())
+	if err != nil {
+		return err
+	}
+	p, err := s.node.Picture(stream.Context())
+	if err != nil {
+		return err
+	}
+
+	listed, relays := map[pki.ID]*adminpb.Peer{}, newRelayIndex(p)
+	for _, peer := range p.Gossip.Peers {
+		listed[peer.ID] = peerOf(p, peer, relays)
+	}
+
+	for records := range slices.Chunk(members.Records, peersPerMessage) {
+		part := &adminpb.MembersResponse{}
+		for _, r := range records {
+			part.Peers = append(part.Peers, describe(r, listed[r.ID]))
+		}
+		if err := stream.Send(part); err != nil {
+			return err
+		}
+	}
+
+	remaining := MaxMessage / 2
+	return stream.Send(&adminpb.MembersResponse{
+		Coverage: members.Coverage.String(), Exhaustive: members.Exhaustive,
+		Missed: membersOf(members.Missed, &remaining), MissedCount: count(len(members.Missed)),
+	})
+}
+
+// describe converts a member's record. If listed, the member's entry in the local view, agrees with the
+// record, describe returns listed instead, because it has more detail. Listed may be nil.
+func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
+	if listed.GetState() == r.State.String() && listed.GetContactSequence() == r.Sequence {
+		listed.AgeMs = min(listed.GetAgeMs(), millis(r.Age))
+		return listed
+	}
+	out := &adminpb.Peer{
+		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: millis(r.Age),
+		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
+		Offers: offersOf(r.Offers), MemberAddress: memberaddr.Of(r.ID).String(), Release: r.Release,
+	}
+	switch {
+	case r.State == view.Dead && r.Stalled:
+		out.Reason = stale.Stalled.String()
+	case r.State == view.Dead:
+		out.Reason = stale.Silent.String()
+	}
+	return out
+}

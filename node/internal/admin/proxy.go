@@ -1,0 +1,141 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
+	for _, r := range rules {
+		_, everyone := r.Allow.IDs()
+		rule := &adminpb.ProxyRule{
+			Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: cmp.Or(r.Bound, r.Address),
+			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
+			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
+			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
+			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
+			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress, Reason: string(r.Reason),
+			HoldMs: millis(r.Hold), NoHealthCheck: r.NoHealthCheck,
+		}
+		if everyone {
+			rule.Allow = []string{config.AnyMember}
+		}
+		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) { // Checks may be nil
+			rule.Checks = append(rule.Checks, checkOf(c))
+		}
+		out = append(out, rule)
+	}
+	return out
+}
+
+// forwardsOf is like rulesOf for forwards, some of whose protocols include the local route without a setting.
+func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
+	forwards := rulesOf(rules)
+	for i, f := range forwards {
+		f.Local = provider.IncludesSelf(rules[i].Passage)
+	}
+	return forwards
+}
+
+// parseRuleSelector is like pki.ParseSelector, but also accepts provider.AnyService as the name.
+func parseRuleSelector(text string) (pki.Selector, error) {
+	name, query, _ := strings.Cut(text, "?")
+	if name != provider.AnyService {
+		return pki.ParseSelector(text)
+	}
+	tags, err := pki.ParseTags(query)
+	return pki.Selector{Service: name, Tags: tags}, err
+}
+
+// requireForward returns an error unless the node has a forward with the given name or selector.
+func (s *service) requireForward(ctx context.Context, service string) error {
+	p, err := s.node.Picture(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(p.Forwards, func(r Rule) bool { return r.Service == service || r.Name() == service }) {
+		return invalidf("check service: this node has no forward for %.80q", service)
+	}
+	return nil
+}
+
+func checkOf(c health.Check) *adminpb.PathCheck {
+	return &adminpb.PathCheck{
+		TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
+		RolesCommand: c.RolesCommand, OpenWorks: c.OpenWorks, Reason: string(c.Reason), OfferedProtocol: c.OfferedProtocol,
+		Address: c.Address,
+	}
+}
+
+// CheckService tests routes and forwards, and returns a snapshot with the results.
+func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.Snapshot, error) {
+	selector, err := parseRuleSelector(pb.GetService())
+	if err != nil && pb.GetService() != "" { // an empty name selects all services
+		return nil, invalidf("check service: %w", err)
+	}
+	if pb.GetPeer() != "" {
+		return nil, invalidf("check service: a peer cannot be specified")
+	}
+
+	// The node tests a temporary forward for a service without a rule, which only a real name can have.
+	if selector.Service == provider.AnyService {
+		if err := s.requireForward(ctx, pb.GetService()); err != nil {
+			return nil, err
+		}
+	}
+
+	routes, forwards, err := s.node.CheckService(ctx, pb.GetService())
+	if err != nil {
+		return nil, err
+	}
+
+	snapshot, err := s.Show(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	snapshot.Self.Routes = rulesOf(routes)
+	snapshot.Self.Forwards = forwardsOf(forwards)
+	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
+	return fit(snapshot), nil
+}
+
+func offersOf(all []view.Offer) (out []*adminpb.Offer) {
+	for _, o := range all {
+		offer := &adminpb.Offer{Service: o.Name, Protocol: provider.Protocol(o), Health: "unchecked"}
+		switch {
+		case o.Has(view.OfferUnhealthy | view.OfferDown):
+			offer.Health = "unhealthy"
+		case o.Has(view.OfferChecked):
+			offer.Health = "healthy"
+		}
+		out = append(out, offer)
+	}
+	return out
+}
+
+func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
+	for _, s := range stats {
+		pb := &adminpb.ServiceStats{
+			Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
+			MostlyErrors: s.MostlyErrors, BalancedTunnels: count(s.BalancedTunnels),
+		}
+		for _, n := range s.Errors {
+			pb.Errors += n
+		}
+		for _, m := range s.Methods {
+			pb.Methods = append(pb.Methods, &adminpb.MethodCalls{Method: m.Method, Code: m.Code, Calls: m.Calls})
+		}
+		out = append(out, pb)
+	}
+	return out
+}

@@ -1,0 +1,345 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// Show returns the node's snapshot over the socket.
+func TestShow(t *testing.T) {
+	p := newWorld(t).picture(t)
+	client, _ := serve(t, &fakeNode{picture: p})
+	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
+	testutil.NoError(t, err)
+	wantMessage(t, got, snapshotOf(p))
+}
+
+// Even the largest possible state fits in a response, with all 1536 peers that a view can hold.
+func TestShowFull(t *testing.T) {
+	client, _ := serve(t, &fakeNode{picture: newWorld(t).full(t)})
+	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
+	testutil.NoError(t, err)
+	if len(got.GetPeers()) != 1536 {
+		t.Errorf("got %d peers, want 1536", len(got.GetPeers()))
+	}
+}
+
+// Nominate passes the request to the node with the default mode, and returns the node's token and nomination.
+func TestNominate(t *testing.T) {
+	w := newWorld(t)
+	node := &fakeNode{picture: w.picture(t), token: w.serverToken, result: w.nomination(w.serverToken)}
+	client, _ := serve(t, node)
+	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{TtlS: 60, Uses: 2, Label: "shelf"})
+	testutil.NoError(t, err)
+	if want := (gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 2, Label: "shelf"}); !reflect.DeepEqual(node.asked, want) {
+		t.Errorf("the node was asked for %+v, want %+v", node.asked, want)
+	}
+	if got.GetToken() != w.serverToken.Reveal() {
+		t.Errorf("got token %q, want the one that the node issued", got.GetToken())
+	}
+	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.picture)))
+}
+
+// Tokens lists both nominations in the node's snapshot: the server token and dan's client token.
+func TestTokens(t *testing.T) {
+	w := newWorld(t)
+	p := w.picture(t)
+	client, _ := serve(t, &fakeNode{picture: p})
+	got, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
+	testutil.NoError(t, err)
+	wantMessage(t, got, &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
+		nominationOf(w.nomination(w.serverToken), namesOf(p)), nominationOf(w.nomination(w.danToken), namesOf(p)),
+	}})
+}
+
+func TestTokensWithoutNetwork(t *testing.T) {
+	client, _ := serve(t, &fakeNode{picture: newWorld(t).bare()})
+	_, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
+	wantStatus(t, err, codes.FailedPrecondition, "this node has not joined a network")
+}
+
+// RevokeToken passes an ID prefix to the node and returns the revoked nomination. It refuses an empty ID.
+func TestRevokeToken(t *testing.T) {
+	w := newWorld(t)
+	node := &fakeNode{picture: w.picture(t), result: w.nomination(w.serverToken).Revoked(noon)}
+	client, _ := serve(t, node)
+	got, err := client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{TokenId: "0a1b"})
+	testutil.NoError(t, err)
+	if node.text != "0a1b" || got.GetNomination().GetRevokedAt() != noon.Unix() || got.GetNomination().GetNominatorName() != "ada" {
+		t.Errorf("the node revoked %q and the reply is %v, want 0a1b and a revoked nomination by ada", node.text, got)
+	}
+	_, err = client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{})
+	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
+}
+
+// Join passes the token and the address to the node, and returns the result with invalid UTF-8 replaced.
+func TestJoin(t *testing.T) {
+	w := newWorld(t)
+	node := &fakeNode{joined: Joined{
+		Network: w.genesis.Network(), Acceptor: w.bob.ID(), Nominator: w.ada.ID(), Mode: pki.Client, Depth: 2,
+		Warning: "dial back: \xff", Observed: "10.0.0.9",
+	}}
+	client, _ := serve(t, node)
+	got, err := client.Join(t.Context(), &adminpb.JoinRequest{Token: w.danToken.Reveal(), At: "10.0.0.2:7402"})
+	testutil.NoError(t, err)
+	if want := w.danToken.ID().String() + " at 10.0.0.2:7402"; node.text != want {
+		t.Errorf("the node was asked to join by %q, want %q", node.text, want)
+	}
+	wantMessage(t, got, &adminpb.JoinResponse{
+		Network: w.genesis.Network().String(), Acceptor: w.bob.ID().String(), Nominator: w.ada.ID().String(), Mode: "client", Depth: 2,
+		Warning: "dial back: \uFFFD", ObservedAddress: "10.0.0.9",
+	})
+}
+
+// Found passes the name to the node and converts the result. The fake node prefixes the name with "a ", and its
+// tokens last one minute.
+func TestFound(t *testing.T) {
+	client, _ := serve(t, &fakeNode{})
+	got, err := client.Found(t.Context(), &adminpb.FoundRequest{Network: "home"})
+	testutil.NoError(t, err)
+	wantMessage(t, got, &adminpb.FoundResponse{Network: "a home", TokenTtlS: 60})
+}
+
+func TestLeave(t *testing.T) {
+	node := &fakeNode{}
+	client, _ := serve(t, node)
+	_, err := client.Leave(t.Context(), &adminpb.LeaveRequest{})
+	testutil.NoError(t, err)
+	if !node.left {
+		t.Error("the node's Leave was not called")
+	}
+}
+
+// Without follow, Events sends the stored events that are young enough, and then ends the stream.
+func TestEvents(t *testing.T) {
+	w := newWorld(t)
+	client, ring := serve(t, &fakeNode{})
+	ring.Add(time.Now().Add(-time.Hour), gossip.Notice{Kind: gossip.KindNominated, Severity: gossip.Info, Detail: "long ago"})
+	now := time.Now()
+	ring.Add(now, gossip.Notice{Kind: gossip.KindDead, Severity: gossip.Warning, Peer: w.bob.ID(), Name: "node-b", Detail: "silent"})
+	want := []*adminpb.Event{
+		{Seq: 1, TimeMs: now.Add(-time.Hour).UnixMilli(), Kind: "nominated", Severity: "info", Detail: "long ago"},
+		{Seq: 2, TimeMs: now.UnixMilli(), Kind: "dead", Severity: "warning", Peer: w.bob.ID().String(), Name: "node-b", Detail: "silent"},
+	}
+	for _, c := range []struct {
+		since int64
+		want  []*adminpb.Event
+	}{
+		{0, want},          // no limit on the age
+		{60_000, want[1:]}, // omits the event that is an hour old
+	} {
+		stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: c.since})
+		testutil.NoError(t, err)
+		for _, e := range c.want {
+			got, err := stream.Recv()
+			testutil.NoError(t, err)
+			if e.Seq == 2 { // only this event has the exact time that want expects
+				wantMessage(t, got, e)
+			}
+			if got.GetSeq() != e.GetSeq() || got.GetDetail() != e.GetDetail() {
+				t.Errorf("got %v, want %v", got, e)
+			}
+		}
+		if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
+			t.Errorf("the stream ended with %v, want io.EOF", err)
+		}
+	}
+}
+
+// Closing the ring ends the Events and Watch streams without an error, after the last event has been delivered.
+func TestStreamsEndWithTheRing(t *testing.T) {
+	client, ring := serve(t, &fakeNode{picture: newWorld(t).bare()})
+	events, err := client.Events(t.Context(), &adminpb.EventsRequest{Follow: true})
+	testutil.NoError(t, err)
+	watch, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
+	testutil.NoError(t, err)
+	// Receive a message on each stream, to be sure that both are running.
+	_, err = watch.Recv()
+	testutil.NoError(t, err)
+	ring.Add(noon, noticeWith("first"))
+	got, err := events.Recv()
+	testutil.NoError(t, err)
+	if got.GetDetail() != "first" {
+		t.Errorf("got %v, want the event \"first\"", got)
+	}
+	ring.Add(noon, noticeWith("last"))
+	ring.Close()
+	ring.Close() // a second call is harmless
+	got, err = events.Recv()
+	testutil.NoError(t, err)
+	if got.GetDetail() != "last" {
+		t.Errorf("got %v, want the event \"last\"", got)
+	}
+	if _, err := events.Recv(); !errors.Is(err, io.EOF) {
+		t.Errorf("Events ended with %v, want io.EOF", err)
+	}
+	if _, err := watch.Recv(); !errors.Is(err, io.EOF) {
+		t.Errorf("Watch ended with %v, want io.EOF", err)
+	}
+}
+
+// Watch sends a snapshot at once, and another one after the node's state has changed.
+func TestWatch(t *testing.T) {
+	node := &fakeNode{picture: newWorld(t).bare()}
+	client, _ := serve(t, node)
+	stream, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
+	testutil.NoError(t, err)
+	_, err = stream.Recv()
+	testutil.NoError(t, err)
+	node.mu.Lock()
+	node.picture.Name = "renamed"
+	node.mu.Unlock()
+	node.turn.Add(1) // signals the change
+	got, err := stream.Recv()
+	testutil.NoError(t, err)
+	if got.GetSelf().GetName() != "renamed" {
+		t.Errorf("got %v, want the name \"renamed\"", got)
+	}
+}
+
+// calls returns functions that make the main RPCs with valid requests, by method name.
+func calls(ctx context.Context, client adminpb.AdminClient, token pki.Token) map[string]func() error {
+	return map[string]func() error{
+		"Show": func() error { _, err := client.Show(ctx, &adminpb.ShowRequest{}); return err },
+		"Watch": func() error {
+			stream, err := client.Watch(ctx, &adminpb.WatchRequest{})
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			return err
+		},
+		"Nominate": func() error { _, err := client.Nominate(ctx, &adminpb.NominateRequest{}); return err },
+		"Tokens":   func() error { _, err := client.Tokens(ctx, &adminpb.TokensRequest{}); return err },
+		"RevokeToken": func() error {
+			_, err := client.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: "0a"})
+			return err
+		},
+		"Join":   func() error { _, err := client.Join(ctx, &adminpb.JoinRequest{Token: token.Reveal()}); return err },
+		"Found":  func() error { _, err := client.Found(ctx, &adminpb.FoundRequest{}); return err },
+		"Reload": func() error { _, err := client.Reload(ctx, &adminpb.ReloadRequest{}); return err },
+		"Leave":  func() error { _, err := client.Leave(ctx, &adminpb.LeaveRequest{}); return err },
+	}
+}
+
+// Each of the main RPCs maps a node's wrapped error to the same status code, and keeps the error's text.
+func TestErrorCodes(t *testing.T) {
+	token := newWorld(t).serverToken
+	for _, c := range []struct {
+		err  error
+		want codes.Code
+	}{
+		{ErrNoNetwork, codes.FailedPrecondition},
+		{ErrHasNetwork, codes.FailedPrecondition},
+		{ErrRefused, codes.PermissionDenied},
+		{ErrUnreachable, codes.Unavailable},
+		{ErrInvalid, codes.InvalidArgument},
+		{ErrBusy, codes.ResourceExhausted},
+		{fanout.ErrQuery, codes.InvalidArgument},
+		{fanout.ErrBusy, codes.ResourceExhausted},
+		{tokens.ErrNoToken, codes.NotFound},
+		{context.Canceled, codes.Canceled},
+		{context.DeadlineExceeded, codes.DeadlineExceeded},
+		{errors.New("anything else"), codes.Unknown},
+		// The code of a call that the node made itself is not passed on.
+		{status.Error(codes.Unavailable, "of another call"), codes.Unknown},
+		// If several errors match, the order of statusCodes decides.
+		{fmt.Errorf("%w: %w", ErrUnreachable, context.DeadlineExceeded), codes.Unavailable},
+		{errors.Join(ErrUnreachable, ErrRefused), codes.PermissionDenied},
+	} {
+		t.Run(strings.ReplaceAll(c.err.Error(), "\n", " and "), func(t *testing.T) {
+			err := fmt.Errorf("do it: %w", c.err)
+			client, _ := serve(t, &fakeNode{err: err})
+			for name, call := range calls(t.Context(), client, token) {
+				t.Run(name, func(t *testing.T) { wantStatus(t, call(), c.want, err.Error()) })
+			}
+		})
+	}
+}
+
+// The server refuses invalid and oversized requests itself. The fake node would record a Nominate or Join call.
+func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
+	node := &fakeNode{}
+	client, _ := serve(t, node)
+	_, err := client.Nominate(t.Context(), &adminpb.NominateRequest{Uses: 10_001})
+	wantStatus(t, err, codes.InvalidArgument, "nominate: invalid number of uses 10001: must be between 1 and 10000")
+	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: "x"})
+	wantStatus(t, err, codes.InvalidArgument, `join: parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`)
+	stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: -5})
+	testutil.NoError(t, err)
+	_, err = stream.Recv()
+	wantStatus(t, err, codes.InvalidArgument, "events: since_ms must not be negative, got -5")
+	if node.asked.Uses != 0 || node.text != "" {
+		t.Errorf("an invalid request reached the node: %+v, %q", node.asked, node.text)
+	}
+	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: strings.Repeat("x", MaxMessage)})
+	if status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("oversized message: got %v, want ResourceExhausted", err)
+	}
+}
+
+// The node panics in every call. The same server keeps answering, and does not reveal the panic's value.
+func TestPanicFailsOnlyItsCall(t *testing.T) {
+	client, _ := serve(t, &fakeNode{panics: true})
+	for name, call := range calls(t.Context(), client, newWorld(t).serverToken) {
+		t.Run(name, func(t *testing.T) {
+			wantStatus(t, call(), codes.Internal, "internal error; see the node's log for details")
+		})
+	}
+}
+
+// The token has already been issued when names are looked up, so a failure to get them must not lose it.
+func TestNominateSucceedsWithoutNames(t *testing.T) {
+	w := newWorld(t)
+	node := &nameless{&fakeNode{token: w.serverToken, result: w.nomination(w.serverToken)}}
+	client, _ := serve(t, node)
+	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{})
+	testutil.NoError(t, err)
+	if got.GetToken() == "" || got.GetNomination().GetNominatorName() != "" {
+		t.Errorf("got %v, want a token and no nominator name", got.GetNomination())
+	}
+}
+
+// A nameless node fails every request for a snapshot, from which names are taken.
+type nameless struct{ *fakeNode }
+
+func (nameless) Picture(context.Context) (Picture, error) { return Picture{}, ErrBusy }
+
+// Counters lists the fake node's two counters in order. The second one is for a single gRPC method.
+func TestCounters(t *testing.T) {
+	client, _ := serve(t, &fakeNode{picture: newWorld(t).picture(t)})
+	got, err := client.Counters(t.Context(), &adminpb.CountersRequest{})
+	testutil.NoError(t, err)
+	if c := got.GetCounters(); len(c) != 2 || c[1].GetName() != "asked" || c[1].GetMethod() != "/g2g.v1.Gossip/Ping" || c[1].GetValue() != 5 {
+		t.Errorf("got counters %v, want the node's two", c)
+	}
+}
+
+// A checkingNode is a fake node that can check its services.
+type checkingNode struct{ *fakeNode }
+
+func (checkingNode) CheckService(context.Context, string) (routes, forwards []Rule, err error) {
+	return nil, nil, nil
+}
+
+// An empty service name is valid, so the error names the peer as the cause.
+func TestCheckServiceRefusesAPeer(t *testing.T) {
+	client, _ := serve(t, checkingNode{&fakeNode{}})
+	_, err := client.CheckService(t.Context(), &adminpb.FindRequest{Peer: "node-b"})
+	wantStatus(t, err, codes.InvalidArgument, "check service: a peer cannot be specified")
+}

@@ -1,0 +1,12 @@
+package engine
+
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.TuneHeap(400)
+	m.Run()
+}

@@ -1,0 +1,163 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A new or changed address is saved after this long per entry, because each save rewrites them all.
+const savePausePerAddress = saveSpacing / MaxReserve
+
+// addressCache holds the last known addresses of up to MaxReserve members, sorted by ID.
+type addressCache struct {
+	entries  []Address
+	saved    int      // number of entries at the last save
+	prefixes []uint64 // of the entries' IDs, for fast search
+	dirty    bool
+	failed   map[pki.ID]bool // the cached members whose last call failed; not saved
+
+	nextSave  time.Time
+	nextDial  time.Time // while there are active peers
+	dialled   int       // dials since dialledAt, while there is no active peer
+	dialledAt time.Time
+}
+
+// newAddressCache returns a cache of the saved addresses, without the members that were last seen more than
+// ReserveLife before the most recent one. It does not measure that age from now alone, because a node whose clock is
+// far ahead of the true time, or that was off for a year, would forget every address.
+func newAddressCache(saved []Address, now time.Time) addressCache {
+	cache := addressCache{failed: map[pki.ID]bool{}}
+	var lastHeard int64
+	for _, a := range saved {
+		lastHeard = max(lastHeard, a.Heard)
+	}
+	lastHeard = min(lastHeard, now.Unix())
+	cache.entries = lists.Filter(saved, func(a Address) bool { return lastHeard-a.Heard <= int64(ReserveLife/time.Second) })
+	slices.SortFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) })
+	cache.saved = len(cache.entries)
+	cache.prefixes = lists.Map(cache.entries, func(a Address) uint64 { return a.ID.Prefix() })
+	return cache
+}
+
+func (r *addressCache) find(id pki.ID) (int, bool) {
+	return view.Find(r.prefixes, id, func(i int) pki.ID { return r.entries[i].ID })
+}
+
+func (r *addressCache) has(id pki.ID) bool {
+	_, ok := r.find(id)
+	return ok
+}
+
+func (r *addressCache) addresses(id pki.ID) []string {
+	if i, ok := r.find(id); ok {
+		return r.entries[i].Addresses
+	}
+	return nil
+}
+
+// keep stores a member's addresses, minimum epoch and chain. A full cache takes no new member.
+func (r *addressCache) keep(now time.Time, c *view.Contact) {
+	if len(c.Addresses) == 0 {
+		return
+	}
+	i, cached := r.find(c.ID)
+	switch {
+	case cached:
+		a := &r.entries[i]
+		unchanged := slices.Equal(a.Addresses, c.Addresses) && a.MinEpoch >= c.MinEpoch && a.Chain == c.Chain.Hash()
+		if unchanged {
+			return
+		}
+		a.Located = c.Located()
+		a.MinEpoch = max(a.MinEpoch, c.MinEpoch) // a revocation is never undone
+	case len(r.entries) >= MaxReserve:
+		return
+	default:
+		r.entries = slices.Insert(r.entries, i, Address{Located: c.Located(), Heard: now.Unix(), MinEpoch: c.MinEpoch})
+		r.prefixes = slices.Insert(r.prefixes, i, c.ID.Prefix())
+	}
+	r.dirty = true
+	r.nextSave = earliest(r.nextSave, now.Add(time.Duration(len(r.entries))*savePausePerAddress))
+}
+
+// heard records that a member is alive. A full cache drops the least recently seen of the members
+// that are not alive.
+func (r *addressCache) heard(now time.Time, c *view.Contact, v *view.View) {
+	if !r.has(c.ID) && len(r.entries) >= MaxReserve {
+		r.evict(v)
+	}
+	r.keep(now, c)
+	r.noteSuccess(c.ID)
+	if i, ok := r.find(c.ID); ok {
+		r.entries[i].Heard = now.Unix()
+		r.dirty = true
+	}
+}
+
+// noteFailure records that a call to a member has failed. Unlike the peer's state, this outlives its view entry.
+func (r *addressCache) noteFailure(id pki.ID) {
+	if r.has(id) {
+		r.failed[id] = true
+	}
+}
+
+// noteSuccess undoes noteFailure.
+func (r *addressCache) noteSuccess(id pki.ID) { delete(r.failed, id) }
+
+// drop removes a member, unless its entry is needed to reject its revoked certificates.
+func (r *addressCache) drop(id pki.ID) {
+	if i, ok := r.find(id); ok && r.entries[i].MinEpoch == 0 {
+		r.entries = slices.Delete(slices.Clone(r.entries), i, i+1)
+		r.prefixes = slices.Delete(r.prefixes, i, i+1)
+		delete(r.failed, id)
+		r.dirty = true
+	}
+}
+
+// evict removes the least recently seen of the members that v does not list as alive, if there is one.
+func (r *addressCache) evict(v *view.View) {
+	oldest := -1
+	for k := range r.entries {
+		a := &r.entries[k]
+		if oldest >= 0 && a.Heard >= r.entries[oldest].Heard {
+			continue
+		}
+		if e := v.Get(a.ID); e == nil || e.State != view.Alive {
+			oldest = k
+		}
+	}
+	if oldest >= 0 {
+		delete(r.failed, r.entries[oldest].ID)
+		r.entries = slices.Delete(r.entries, oldest, oldest+1)
+		r.prefixes = slices.Delete(r.prefixes, oldest, oldest+1)
+	}
+}
+
+// needsEarlySave reports whether to save at once, because the disk has few entries and at most half of the known ones.
+// That costs one write each time the cache doubles. A write per new member would slow the start of a node that many
+// join at once.
+func (r *addressCache) needsEarlySave() bool {
+	return len(r.entries) >= 2*r.saved && r.saved < fewAddresses
+}
+
+// list returns the entries for saving, and marks them as saved. The caller must copy them to keep
+// them.
+func (r *addressCache) list() []Address {
+	r.dirty = false
+	r.saved = len(r.entries)
+	return r.entries
+}
+
+// refresh updates the last-seen time of live peers if it is over an hour old, or as far in the
+// future.
+func (r *addressCache) refresh(now time.Time, v *view.View) {
+	for _, e := range v.Entries() {
+		if i, ok := r.find(e.ID); ok && e.State == view.Alive && now.Sub(time.Unix(r.entries[i].Heard, 0)).Abs() > time.Hour {
+			r.heard(now, e.Contact, v)
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package gossip
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// size returns the number of items that a message carries, for the trace.
+func size(m Message) (n int) {
+	contacts, beats := carried(m)
+	n = len(contacts) + len(beats)
+	switch m := m.(type) {
+	case ExchangeRequest:
+		n += len(m.Digest)
+	case PullRequest:
+		n += len(m.Versions)
+	case PullResponse:
+		n += len(m.Nominations)
+	}
+	return n
+}
+
+// carried returns the member records and heartbeats in a message.
+func carried(m Message) (contacts []*view.Contact, beats []IndexedBeat) {
+	switch m := m.(type) {
+	case JoinRequest:
+		return []*view.Contact{m.Contact}, nil
+	case JoinResponse:
+		return append([]*view.Contact{m.Contact}, m.Contacts...), nil
+	case ExchangeRequest:
+		return nil, m.Beats
+	case ExchangeResponse:
+		return m.Contacts, m.Beats
+	case PushRequest:
+		return m.Contacts, m.Beats
+	case HintResponse:
+		return m.Contacts, m.Beats
+	case ProbeResponse:
+		if m.Contact != nil {
+			contacts = []*view.Contact{m.Contact}
+		}
+		if m.Beat.Sequence > 0 {
+			beats = []IndexedBeat{m.Beat}
+		}
+		return contacts, beats
+	}
+	return nil, nil
+}
+
+// carriedNotices returns the leave notices in a message.
+func carriedNotices(m Message) []view.LeaveNotice {
+	switch m := m.(type) {
+	case ExchangeResponse:
+		return m.LeaveNotices
+	case PushRequest:
+		return m.LeaveNotices
+	case HintResponse:
+		return m.LeaveNotices
+	}
+	return nil
+}
+
+// carriedSummary returns the data signature in a message, or nil.
+func carriedSummary(m Message) *view.Summary {
+	switch m := m.(type) {
+	case ExchangeRequest:
+		return m.Summary
+	case ExchangeResponse:
+		return m.Summary
+	}
+	return nil
+}
+
+// checkMessage stops the test if an outgoing message exceeds the limits that package wire enforces, or has a
+// member record of this node that is not saved yet. Nor may it pass on an expired member record, that of a
+// client, or another node's data signature. A client may get its own record back, which shows it what its server holds.
+func (tn *testNode) checkMessage(to pki.ID, m Message) {
+	t := tn.nw.t
+	contacts, beats := carried(m)
+	for _, c := range contacts {
+		if c.ID == tn.ID() && c.Sequence > tn.disk.Own.Sequence {
+			t.Fatalf("%s sends its member record %d, but has saved only %d", tn.name, c.Sequence, tn.disk.Own.Sequence)
+		}
+		if c.Mode == pki.Client && c.ID != tn.ID() && c.ID != to {
+			t.Fatalf("%s passes on the member record of the client %s", tn.name, c.Name)
+		}
+		if c.NotAfter < tn.nw.now.Unix() {
+			t.Fatalf("%s passes on the expired member record of %s", tn.name, c.Name)
+		}
+	}
+	maxRecords, indexLimit := 0, 0
+	if s := carriedSummary(m); s != nil {
+		tn.signaturesSent++
+		if s.ID != tn.ID() {
+			t.Fatalf("%s sends the data signature of another node, %s", tn.name, s.ID.Short())
+		}
+	}
+	switch m := m.(type) {
+	case JoinResponse:
+		maxRecords = 1 + MaxIntroduced
+	case JoinRequest:
+		maxRecords = 1
+	case ExchangeRequest:
+		indexLimit = len(m.Digest)
+		if len(m.Digest) > MaxDigest {
+			t.Fatalf("%s sends a digest of %d entries, want at most %d", tn.name, len(m.Digest), MaxDigest)
+		}
+	case ExchangeResponse:
+		maxRecords, indexLimit = MaxContacts, MaxDigest+len(m.Contacts)
+	case PushRequest:
+		maxRecords, indexLimit = MaxPushed, len(m.Contacts)
+	case ProbeResponse:
+		maxRecords, indexLimit = 1, 1
+	case HintRequest:
+		if len(m.Hints) > MaxHints {
+			t.Fatalf("%s sends %d hints, want at most %d", tn.name, len(m.Hints), MaxHints)
+		}
+	case HintResponse:
+		maxRecords, indexLimit = MaxContacts, MaxHints+len(m.Contacts)
+	case PullRequest:
+		if len(m.Versions) > tokens.MaxNominations {
+			t.Fatalf("%s sends %d versions, want at most %d", tn.name, len(m.Versions), tokens.MaxNominations)
+		}
+	case PullResponse:
+		if len(m.Nominations) > tokens.MaxBatch {
+			t.Fatalf("%s sends %d nominations, want at most %d", tn.name, len(m.Nominations), tokens.MaxBatch)
+		}
+	}
+	if notices := len(carriedNotices(m)); notices > MaxLeaveNotices {
+		t.Fatalf("%s sends %d leave notices in a %T, want at most %d", tn.name, notices, m, MaxLeaveNotices)
+	}
+	if len(contacts) > maxRecords || len(beats) > MaxBeats {
+		t.Fatalf("%s sends %d member records and %d heartbeats in a %T, want at most %d and %d",
+			tn.name, len(contacts), len(beats), m, maxRecords, MaxBeats)
+	}
+	seen := map[int]bool{}
+	for _, b := range beats {
+		if b.Index < 0 || b.Index >= indexLimit || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
+			t.Fatalf("%s sends an invalid or duplicate heartbeat in a %T: sequence %d at index %d of %d",
+				tn.name, m, b.Sequence, b.Index, indexLimit)
+		}
+		seen[b.Index] = true
+	}
+}
+
+// A version holds a peer's counters, which must never decrease.
+type version struct{ contact, incarnation, beat uint64 }
+
+// checkInvariants stops the test if the machine violates an invariant that holds under any fault: its state is
+// bounded, no peer's version decreases, and heartbeat ages are close to the true ones.
+func (tn *testNode) checkInvariants() {
+	t, nw := tn.nw.t, tn.nw
+	if len(tn.active.ids) > MaxActive || len(tn.outbox.pending) > maxPending || len(tn.cache.entries) > MaxReserve {
+		t.Fatalf("%s has %d active peers, %d pending pushes and %d cached addresses, want at most %d, %d and %d",
+			tn.name, len(tn.active.ids), len(tn.outbox.pending), len(tn.cache.entries), MaxActive, maxPending, MaxReserve)
+	}
+	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(tn.peerStates) > bound || len(tn.calls) > bound {
+		t.Fatalf("%s has %d peer states and %d calls, want at most %d of each", tn.name, len(tn.peerStates), len(tn.calls), bound)
+	}
+	for _, e := range tn.view.Entries() {
+		old, current := tn.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}
+		if old == current && nw.scheduled%16 > 0 {
+			continue // the age of an unchanged entry is checked only occasionally
+		}
+		heartbeatDecreased := current.incarnation == old.incarnation && current.beat < old.beat
+		if current.contact < old.contact || current.incarnation < old.incarnation || heartbeatDecreased {
+			t.Fatalf("%s: the version of %s decreased from %+v to %+v", tn.name, e.Name, old, current)
+		}
+		tn.seen[e.ID] = current
+		if e.BeatSequence == 0 || e.State == view.Unheard || e.Left || !nw.strict {
+			continue // the age of a peer that is unheard or has left may be that of its member record
+		}
+		produced, ok := nw.heartbeatTimes[heartbeatKey{e.ID, e.Incarnation, e.BeatSequence}]
+		if age, trueAge := e.Age(nw.now), nw.now.Sub(produced); !ok || age > trueAge || age < trueAge-20*time.Second {
+			t.Fatalf("%s: heartbeat %d of %s has the age %s, want %s or up to 20s less (was produced: %t)",
+				tn.name, e.BeatSequence, e.Name, age, trueAge, ok)
+		}
+	}
+}

@@ -1,0 +1,14 @@
+package gossip
+
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/testhook"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.TuneHeap(400)
+	testhook.SmallViews = true
+	m.Run()
+}

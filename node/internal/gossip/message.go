@@ -1,0 +1,216 @@
+package gossip
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/tokens"
+)
+
+// Limits for one message. Package wire rejects more, and the machine never sends more.
+const (
+	MaxDigest       = view.MaxDigest
+	MaxBeats        = 64                // per response, request or push
+	MaxContacts     = 64                // per response
+	MaxPushed       = 64                // per push
+	MaxContactBytes = 48 << 10          // total size of the signed member records; leaves space for the other fields
+	MaxIntroduced   = 8                 // other peers in the response to a join
+	MaxHints        = liveness.MaxHints // per message
+	MaxLeaveNotices = 128               // per message
+	MaxFullLeaves   = 2 * time.Minute   // see PushRequest.FullLeaves
+)
+
+// A Message is one of the requests and responses below. Package wire has validated its content.
+type Message interface{ message() }
+
+// IndexedBeat is a heartbeat with the index of its peer. The index refers to the digest, and
+// continues into the message's member records.
+type IndexedBeat struct {
+	Index   int
+	Contact uint16 // low bits of its member record's sequence
+	view.Beat
+}
+
+// indexed returns a heartbeat of the owner of c, at an index.
+func indexed(index int, c *view.Contact, b view.Beat) IndexedBeat {
+	return IndexedBeat{Index: index, Contact: uint16(c.Sequence), Beat: b} //nolint:gosec // low bits are meant
+}
+
+// JoinRequest introduces the caller.
+type JoinRequest struct {
+	Contact  *view.Contact
+	Beat     view.Beat // Sequence 0 for none
+	Active   bool      // asks to be an active peer
+	Urgent   bool      // the caller has too few active peers
+	Sample   bool      // a step of the walk that fills the caller's sample
+	Parted   bool      // the caller is a client, and the responder is not to be one of its servers
+	Observed string    // the caller's host as seen by transport; not on the wire
+}
+
+// JoinResponse introduces the responder and some of its peers.
+type JoinResponse struct {
+	Contact  *view.Contact
+	Beat     view.Beat
+	Observed string // the caller's host
+	Active   bool
+	Contacts []*view.Contact
+}
+
+// ExchangeRequest carries the caller's digest and its newest heartbeats.
+type ExchangeRequest struct {
+	Salt        uint64
+	Digest      []view.Version
+	Beats       []IndexedBeat
+	AliveHash   uint64
+	Hashes      Hashes        // of the tables of signed records
+	Hints       []Hint        // peers that the caller suspects or recently declared dead
+	Summary     *view.Summary // the caller's data signature; nil if the responder has it
+	SummaryHeld uint64        // hash of the caller's copy of the responder's; 0 for none
+	Full        bool          // the caller has little space for members outside its digest
+	Refill      int           // unless Full is set, how many of those it wants, up to MaxContacts; 0 for any number
+	Active      bool          // the caller has the responder as an active peer
+	Returning   bool          // the caller has been away, and may still lack access records
+	Gives       bool          // peers may replicate the sender's data
+	DataHash    uint64        // 0 if unknown
+}
+
+// ExchangeResponse carries what the digest lacks.
+type ExchangeResponse struct {
+	Beats       []IndexedBeat
+	Contacts    []*view.Contact
+	AliveHash   uint64
+	Hashes      Hashes        // of the tables of signed records
+	Hints       []Hint        // as in a request
+	Summary     *view.Summary // the responder's data signature; nil if the caller has it
+	SummaryHeld uint64        // hash of the responder's copy of the caller's; 0 for none
+	Idle        bool          // the responder has slowed its exchanges, so its heartbeats are older
+	Passive     bool          // the responder declines to be the caller's active peer
+	Returning   bool          // as in a request
+	Gives       bool          // peers may replicate the sender's data
+	DataHash    uint64        // 0 if unknown
+
+	LeaveNotices []view.LeaveNotice // of members that the digest lists as running
+	FullLeaves   time.Duration      // as in a push
+}
+
+// ProbeRequest asks a peer for its newest heartbeat. It carries the caller's, so that one call
+// serves both.
+type ProbeRequest struct {
+	Contact uint16      // low bits of the sequence of the peer's member record, as the caller has it
+	Beat    IndexedBeat // the caller's, at index 0; Sequence 0 for none
+}
+
+// ProbeResponse carries the probed peer's own heartbeat.
+type ProbeResponse struct {
+	Beat    IndexedBeat   // at index 0; Sequence 0 for none
+	Contact *view.Contact // nil if the caller has it
+
+	Suspected bool // the responder suspects the caller, or cannot reach it
+}
+
+// HintRequest reports suspected peers.
+type HintRequest struct {
+	Hints []Hint
+}
+
+// HintResponse refutes hints. A heartbeat's Index refers to the hints, and continues into Contacts.
+type HintResponse struct {
+	Beats    []IndexedBeat
+	Contacts []*view.Contact
+	Hints    []Hint // the responder's other suspicions
+
+	LeaveNotices []view.LeaveNotice // of the suspects that have left
+}
+
+// PushRequest spreads updates immediately. Each heartbeat's Index refers to Contacts.
+type PushRequest struct {
+	Contacts []*view.Contact
+	Beats    []IndexedBeat
+	Reached  bool // the caller has just reached these members, which the receiver suspected
+	Parted   bool // the caller has dropped the receiver as an active peer
+	Absences []admissions.Report
+	Hashes   Hashes // with broadcasts, those of the caller's revocation records and grants
+	Records
+
+	LeaveNotices []view.LeaveNotice
+	FullLeaves   time.Duration // for how much longer leaves must spread as member records, in whole seconds
+}
+
+// PushResponse acknowledges.
+type PushResponse struct{}
+
+// PullRequest asks for the records of one kind that the caller lacks. Each kind has its own RPC.
+type PullRequest struct {
+	Kind     RecordKind
+	Held     []uint64         // the hashes of the caller's records
+	Versions []tokens.Version // replaces Held for Nominations
+	Offered  Records          // records that the responder cannot pull
+	Hashes   Hashes           // as in a push
+	Saved    bool             // the response must wait until the responder's access records are on disk
+
+	// In an offer of access records, which asks for none in return.
+	Offset int // records in its earlier requests
+	Total  int // records in all of its requests
+}
+
+// PullResponse carries one batch of the requested records.
+type PullResponse struct {
+	Kind RecordKind
+	Records
+
+	// Wanted has a bit for each hash in Held, which is set if the caller should offer that record. In the
+	// response to an offer, it is empty unless the responder has accepted the batch.
+	Wanted []byte
+}
+
+// SignatureRequest asks for a peer's full data signature.
+type SignatureRequest struct{}
+
+// SignatureResponse carries the data signature, or nil if none has been published.
+type SignatureResponse struct {
+	Full *view.Summary
+}
+
+// ReachRequest asks a peer to dial an address and check that it leads to the caller.
+type ReachRequest struct {
+	Address  string
+	Observed string // the caller's host as seen by transport; not on the wire
+}
+
+// ReachResponse reports the result of that dial.
+type ReachResponse struct {
+	Error string // empty if the peer reached the caller
+	Slow  bool   // TCP connected, but the handshake timed out
+}
+
+// PingRequest asks the driver to time Count consecutive empty calls over an open connection. The
+// peer's machine is not involved.
+type PingRequest struct {
+	Count int
+}
+
+// PingResponse holds the round-trip times, none of which includes a handshake.
+type PingResponse struct {
+	RTTs []time.Duration
+}
+
+func (PingRequest) message()       {}
+func (PingResponse) message()      {}
+func (ProbeRequest) message()      {}
+func (ProbeResponse) message()     {}
+func (HintRequest) message()       {}
+func (HintResponse) message()      {}
+func (SignatureRequest) message()  {}
+func (SignatureResponse) message() {}
+func (ReachRequest) message()      {}
+func (ReachResponse) message()     {}
+func (JoinRequest) message()       {}
+func (JoinResponse) message()      {}
+func (ExchangeRequest) message()   {}
+func (ExchangeResponse) message()  {}
+func (PushRequest) message()       {}
+func (PushResponse) message()      {}
+func (PullRequest) message()       {}
+func (PullResponse) message()      {}

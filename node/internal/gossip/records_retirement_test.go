@@ -1,0 +1,454 @@
+package gossip
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// evictionsOfUnknown returns n signed evictions of IDs that no member has.
+func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
+	for i := range n {
+		list = append(list, tn.signRuling(pki.Ruling{Node: unknownID(i), Version: 1, Out: true}))
+	}
+	return list
+}
+
+// A retirement evicts a member but keeps its descendants. It voids that member's evictions, so it comes with
+// replacements for them. A member that is evicted before and after a retirement is never admitted in between, on any node.
+func TestRetirementReadmitsNobody(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		carried int // evictions that the retirement has to replace
+		used    int // records in the table
+		limit   int // capacity of the table
+		seeds   int
+	}{
+		{name: "one push", carried: 8, used: 16, limit: 16, seeds: 2},
+		{name: "more than a burst of pushes", carried: records.PushBurst + 6, used: 80, limit: 80, seeds: 3},
+		{name: "several pulls", carried: 200, used: 210, limit: 210, seeds: 3},
+		{name: "several pulls with free space", carried: 200, used: 210, limit: rulings.Max, seeds: 3},
+		{name: "more hashes than a pull can list", carried: 250, used: rulings.Max, limit: rulings.Max, seeds: 1},
+	} {
+		for seed := range uint64(c.seeds) {
+			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
+				if c.carried >= 200 {
+					testenv.Long(t)
+				}
+				nw := newNetwork(t, seed)
+				nw.tableLimit = c.limit
+				nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
+				nw.startServers(3)
+				root, retired, away := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+				kept, deep := retired.admitMember("kept", pki.Server), away.admitMember("deep", pki.Server)
+				members := []*testNode{root, away, kept, deep, root.admitMember("client", pki.Client)}
+
+				// Give every node the same table. Each call of evict admits a new member below parent, and has signer
+				// evict it.
+				var evicted []pki.Chain
+				var table []rulings.Sealed
+				evict := func(signer, parent *testNode) {
+					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
+					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
+					evicted = append(evicted, testutil.Must(parent.chain.Admit(parent.identity, key, n, startTime)))
+					table = append(table, signer.signRuling(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
+				}
+				evict(deep, deep) // a full table drops this record first
+				for range c.carried {
+					evict(retired, kept) // the retirement voids these
+				}
+				for range 2 {
+					table = append(table, retired.signRuling(pki.Ruling{Node: unknownID(len(table)), Version: 1})) // the retirement frees these
+				}
+				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
+				for _, tn := range nw.nodes {
+					tn.step(func() { tn.records.takeRulings(nw.now, retired.ID(), table) })
+				}
+				nw.advance(records.PushBurst * time.Second) // lets the rate limits for pushes recover
+				retirement := RuleRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
+				retired.kill()
+				away.kill()
+
+				// After every step of any node, check the size of its pulls, and that it admits no evicted member.
+				checked := map[*pki.Rulings]bool{}
+				nw.afterStep = func(tn *testNode) {
+					for _, call := range tn.calls {
+						if req, ok := call.req.(PullRequest); ok && len(req.Held) > rulings.Max {
+							t.Fatalf("%s lists %d hashes, which peers reject", tn.name, len(req.Held))
+						}
+					}
+					if checked[tn.records.rulings.Set()] {
+						return
+					}
+					checked[tn.records.rulings.Set()] = true
+					for i, chain := range evicted {
+						if tn.records.checkChain(nw.now, chain) == nil {
+							t.Fatalf("%s admits evicted member %d", tn.name, i)
+						}
+					}
+				}
+
+				// The root signs the retirement while away is stopped, so away has to pull it.
+				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.signRuling(r).Statement })
+				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
+				nw.advance(time.Second)
+				away.start()
+				// These records can use the freed space, and reach a node before the retirement does.
+				later := root.evictionsOfUnknown(c.used + 2)[c.used:]
+				root.step(func() { root.records.takeRulings(nw.now, root.ID(), later) })
+				away.receiveRulings(root, later...)
+				nw.waitFor(15*time.Second, func() string {
+					for _, tn := range members {
+						if tn.records.rulings.Hash() != root.records.rulings.Hash() {
+							return tn.name + " holds different revocation records"
+						}
+					}
+					return ""
+				})
+			})
+		}
+	}
+}
+
+// A partialRetirement is a network in which only peer and member are running, and neither has the retirement yet.
+// all holds its records, and part only the last, which lacks the replacement for the eviction of stolen.
+type partialRetirement struct {
+	nw                            *testNetwork
+	peer, member, retired, stolen *testNode
+	all, part                     []rulings.Sealed
+}
+
+// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew. If
+// reinstate is set, the retirement is meant to readmit stolen.
+// Otherwise, the test fails after any step in which member admits stolen.
+func newPartialRetirement(t *testing.T, skew time.Duration, reinstate bool) partialRetirement {
+	nw := convergedNetwork(t, 1, 4, 5*time.Second)
+	root := nw.nodes[0]
+	r := partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
+	kept := r.retired.admitMember("kept", pki.Server)
+	r.stolen = kept.admitMember("stolen", pki.Server)
+	nw.advance(time.Minute)
+	r.retired.planAndRule(RuleRequest{Peer: r.stolen.ID()})
+	nw.advance(time.Second)
+	plan := testutil.Must(root.Plan(nw.now.Add(skew), RuleRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
+	r.all = lists.Map(plan.Rulings, root.signRuling)
+	r.part = r.all[len(r.all)-1:]
+	for _, tn := range []*testNode{root, r.retired, kept, r.stolen} {
+		tn.kill()
+	}
+	nw.afterStep = func(*testNode) {
+		if !reinstate && r.member.records.checkChain(nw.now, r.stolen.chain) == nil {
+			t.Fatal("the evicted member is admitted")
+		}
+	}
+	return r
+}
+
+// mustApplyWithin advances time by d, and checks that member has then applied the retirement.
+func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
+	t.Helper()
+	r.nw.advance(d)
+	if r.member.records.checkChain(r.nw.now, r.retired.chain) == nil {
+		t.Error("the retired member is still admitted")
+	}
+}
+
+// Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest. The node
+// holds the part that it has, and applies it as soon as the rest is pushed, or after retirementSpread if there is no
+// rest.
+func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
+	for _, skew := range []time.Duration{0, -30 * time.Second, 30 * time.Second} { // of the signer's clock
+		for _, reinstate := range []bool{false, true} {
+			t.Run(fmt.Sprint(skew, "/", reinstate), func(t *testing.T) {
+				r := newPartialRetirement(t, skew, reinstate)
+				r.partition(t)
+				r.member.receiveRulings(r.peer, r.part...)
+				r.nw.advance(retirementSpread - time.Second)
+				if reinstate {
+					r.mustApplyWithin(t, 3*time.Second)
+					return
+				}
+				r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...) // the rest
+				r.mustApplyWithin(t, 0)
+			})
+		}
+	}
+}
+
+// partition cuts all connections, and waits until the member knows that it cannot call the peer.
+func (r partialRetirement) partition(t *testing.T) {
+	t.Helper()
+	r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+	r.nw.advance(2 * CallTimeout)
+	if !r.member.records.needsOffers(r.peer.ID()) {
+		t.Fatal("the member believes that it can call the peer")
+	}
+}
+
+// unlistedSender returns a sender that is in no view, so that no node can pull from it.
+func unlistedSender() *testNode { return &testNode{Machine: &Machine{id: unknownID(0)}} }
+
+// A node that resumed so long ago that a retirement has no time left to wait applies it at once.
+func TestRetirementDoesNotWaitLateInCatchUp(t *testing.T) {
+	r := newPartialRetirement(t, 0, true)
+	r.partition(t)
+	r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
+	r.member.receiveRulings(r.peer, r.part...)
+	r.mustApplyWithin(t, 0)
+}
+
+// A node does not apply a partial retirement at a restart, because it will get the whole retirement afterward.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
+func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
+	for name, listed := range map[string]bool{"the sender is unreachable": true, "the sender is not in the view": false} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, 0, false)
+			if listed {
+				r.partition(t)
+			} else {
+				r.peer = unlistedSender()
+			}
+			r.member.receiveRulings(r.peer, r.part...)
+			r.nw.advance(time.Second)
+			if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
+				t.Fatal("the retirement does not wait")
+			}
+			r.member.restart()
+			r.nw.advance(time.Second)
+		})
+	}
+}
+
+// restart stops the node gracefully and starts it again. It must not push revocation records while it stops.
+func (tn *testNode) restart() {
+	tn.step(func() { tn.Leave(tn.nw.now) })
+	for _, c := range tn.calls {
+		if req, ok := c.req.(PushRequest); ok && len(req.Rulings) > 0 {
+			tn.nw.t.Errorf("%s pushes revocation records while it stops", tn.name)
+		}
+	}
+	tn.kill()
+	tn.start()
+}
+
+// A waiting retirement is not applied at its deadline while a pull that brings the rest is in progress.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
+func TestWaitingRetirementYieldsToPull(t *testing.T) {
+	r := newPartialRetirement(t, 0, false)
+	r.member.receiveRulings(unlistedSender(), r.part...)
+	r.nw.advance(retirementSpread - 100*time.Millisecond)
+	// Just before the deadline, another push starts a slow pull, which ends after the deadline.
+	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
+	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.member.receiveRulings(r.peer, r.part...)
+	r.mustApplyWithin(t, 2*time.Second)
+}
+
+// A node that has joined later, or is in a large network, does not know the chain of the evicted member, and so cannot
+// see that part of a retirement would readmit it. It must still wait for the rest, and then apply the retirement.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
+func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
+	for name, prepare := range map[string]func(partialRetirement){
+		"the retired member has evicted it": func(partialRetirement) {},
+		"so has a member without authority": func(r partialRetirement) {
+			r.member.receiveRulings(r.peer, r.peer.signRuling(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
+		},
+		"the retired member was evicted before": func(r partialRetirement) {
+			r.member.receiveRulings(r.peer, r.nw.nodes[0].signRuling(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, 0, false)
+			prepare(r)
+			r.member.forgetAdmission(r.stolen)
+			r.peer.records.rulings.Take(r.nw.now, r.all)
+			r.member.receiveRulings(r.peer, r.part...)
+			r.nw.advance(time.Second)
+			if r.member.records.isNewRetirement(r.part[0]) {
+				t.Error("the retirement has not been applied")
+			}
+		})
+	}
+}
+
+// forgetAdmission removes a member from the node's record of admissions.
+func (tn *testNode) forgetAdmission(member *testNode) {
+	others := lists.Filter(tn.absent.table.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != member.chain.Hash() })
+	tn.absent.table = admissions.New(admissions.Log{Records: others})
+}
+
+// A returning node applies a waiting retirement before it releases calls.
+func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
+	r := newPartialRetirement(t, 0, true)
+	r.member.kill()
+	r.member.start()
+	r.nw.advance(time.Second)
+	r.member.receiveRulings(unlistedSender(), r.part...)
+	if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
+		t.Fatal("the retirement does not wait")
+	}
+	r.nw.afterStep = func(*testNode) {
+		if r.member.RolesSynchronized() && r.member.records.isNewRetirement(r.part[0]) {
+			t.Fatal("calls are released before the retirement applies")
+		}
+	}
+	r.mustApplyWithin(t, catchUpLimit-2*time.Second)
+}
+
+// An eviction that a node receives together with the retirement that voids it has never been in force there. The node
+// therefore applies the retirement at once, without waiting for a replacement.
+func TestNewNodeDelaysNoRetirement(t *testing.T) {
+	r := newPartialRetirement(t, 0, true)
+	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.member.loseTables()
+	r.member.forgetAdmission(r.stolen)
+	r.member.receiveRulings(unlistedSender(), r.peer.records.rulings.All()...)
+	r.mustApplyWithin(t, 0)
+}
+
+// A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
+func TestWaitingRetirementsAreLimited(t *testing.T) {
+	r := newPartialRetirement(t, 0, true)
+	root := r.nw.nodes[0]
+	unknown := unlistedSender()
+	retirement := r.part[0].Ruling
+
+	// The first retirement waits. That of r.peer voids no eviction, so it applies at once.
+	r.member.receiveRulings(unknown, r.part...)
+	r.member.receiveRulings(unknown, root.signRuling(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
+	if r.member.records.checkChain(r.nw.now, r.peer.chain) == nil {
+		t.Error("a retirement that readmits nobody waits")
+	}
+
+	// Newer versions of the first retirement fill the queue. The last does not fit, and applies at once.
+	for i := range maxWaitingRetirements {
+		if r.member.records.checkChain(r.nw.now, r.retired.chain) != nil {
+			t.Fatalf("one of %d waiting retirements was applied", i+1)
+		}
+		retirement.Version++
+		r.member.receiveRulings(unknown, root.signRuling(retirement))
+	}
+	r.mustApplyWithin(t, 0)
+	r.nw.advance(2 * retirementSpread)
+	if len(r.member.records.staged.in(awaitingReplacements)) > 0 {
+		t.Errorf("%d retirements still wait", len(r.member.records.staged.in(awaitingReplacements)))
+	}
+}
+
+// A peer that never ends a series of pulls delays no other eviction, and its records apply at the limit.
+func TestEndlessPullOfRevocationRecords(t *testing.T) {
+	for name, c := range map[string]struct {
+		delay    time.Duration // of each response
+		held     bool          // the node already has the records that the peer sends
+		maxPulls int           // within which a limit on records or time must end the series
+	}{
+		"new records":  {maxPulls: 120},
+		"held records": {held: true, maxPulls: 200},
+		"slow":         {delay: 2 * time.Second, maxPulls: 31},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw := convergedNetwork(t, 1, 4, 5*time.Second)
+			root, a, peer, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+			batch := records.Batch(peer.evictionsOfUnknown(200))
+			if c.held {
+				a.receiveRulings(peer, batch...)
+			}
+
+			// Answer each pull with the same full batch, until the node makes no further one.
+			pull := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
+			for pulls := 0; pull != nil; pulls++ {
+				if pulls == c.maxPulls {
+					t.Fatalf("the series continues after %d pulls", pulls)
+				}
+				nw.now = nw.now.Add(c.delay)
+				clear(a.calls)
+				a.records.pulled(nw.now, pull, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
+				pull = nil
+				for _, next := range a.records.staged.pulling() {
+					pull = next.call
+				}
+				a.receiveRulings(root, root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+				if a.stateOf(other.ID()) != view.Evicted {
+					t.Fatal("a pushed eviction waits for the series")
+				}
+			}
+			if got := len(a.records.rulings.All()); got != len(batch)+1 {
+				t.Errorf("%d records were applied, want %d", got, len(batch)+1)
+			}
+		})
+	}
+}
+
+// newRetirementWithRole returns a network in which a stopped member has given a role to kept, and the plan
+// with which the first node retires that member.
+func newRetirementWithRole(t *testing.T) (nw *testNetwork, retired, kept *testNode, plan access.Plan) {
+	nw = convergedNetwork(t, 1, 5, 5*time.Second)
+	root, retired := nw.nodes[0], nw.nodes[1]
+	kept = retired.admitMember("kept", pki.Server)
+	root.admitMember("client", pki.Client)
+	root.step(func() {
+		testutil.NoError(t, root.SignGrants(nw.now, pki.Grant{Chain: retired.chain.Hash(), Version: 1, MayGrant: web}))
+	})
+	retired.grantRoles(kept, web)
+	nw.advance(10 * time.Second)
+	retired.kill()
+	return nw, retired, kept, testutil.Must(root.Plan(nw.now, RuleRequest{Peer: retired.identity.ID(), KeepOthers: true}, nil))
+}
+
+// A member that holds a role before and after a retirement never loses it in between, on any node.
+func TestRetirementInterruptsNoRole(t *testing.T) {
+	for name, extraGrants := range map[string]int{"the grants are pushed": 0, "the grants need several pulls": 250} {
+		t.Run(name, func(t *testing.T) {
+			nw, retired, kept, plan := newRetirementWithRole(t)
+			nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
+			root, away := nw.nodes[0], nw.nodes[2]
+			away.kill()
+			nw.afterStep = func(tn *testNode) {
+				if tn.rolesOf(kept) != web {
+					t.Fatalf("%s denies the kept member its role", tn.name)
+				}
+			}
+			grants := plan.Unsigned()
+			for i := range extraGrants {
+				grants = append(grants, pki.Grant{Chain: unknownID(i), Version: 1})
+			}
+			root.step(func() {
+				testutil.NoError(t, root.SignGrants(nw.now, grants...))
+				testutil.NoError(t, root.Rule(nw.now, root.signRuling(plan.Rulings[0]).Statement))
+			})
+			nw.advance(time.Second)
+			away.start()
+			nw.waitFor(5*time.Second, func() string {
+				for _, tn := range nw.nodes {
+					if tn != retired && (tn.records.checkChain(nw.now, retired.chain) == nil || !tn.CaughtUp(nw.now)) {
+						return tn.name + " has not caught up"
+					}
+				}
+				return ""
+			})
+		})
+	}
+}
+
+// A retirement that would change roles waits for the sender's grants. If the pull of those fails, it applies anyway.
+func TestRetirementAppliesIfPullOfGrantsFails(t *testing.T) {
+	nw, retired, _, plan := newRetirementWithRole(t)
+	root, member := nw.nodes[0], nw.nodes[2]
+	nw.partitioned = func(*testNode, *testNode) bool { return true }
+	member.receiveRulings(root, root.signRuling(plan.Rulings[0]))
+	nw.advance(2 * CallTimeout)
+	if member.records.checkChain(nw.now, retired.chain) == nil {
+		t.Error("the retired member is still admitted")
+	}
+}

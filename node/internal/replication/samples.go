@@ -1,0 +1,143 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// Load adds the batches of samples that next returns, atomically.
+func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (loaded report.Loaded, err error) {
+	if r.Life.Stopped.Reached() {
+		return loaded, nodeerr.ErrStopped
+	}
+
+	// Storing many samples takes long, and must not continue while the node stops.
+	commitCtx, cancel := r.Life.Bind(ctx)
+	defer cancel()
+
+	load, err := r.Dir.Samples().Begin(time.Now(), opt)
+	if err != nil {
+		return loaded, orBusy(err)
+	}
+	load.FindSpares = r.findSparesForLoad
+	defer func() { // next may call runtime.Goexit, and Abort does nothing after Commit
+		if err := load.Abort(); err != nil {
+			r.Log.Error("failed to roll back data load", "error", err)
+		}
+	}()
+
+	for more := true; more; {
+		if more, err = r.loadSome(ctx, load, next); err != nil {
+			return loaded, err
+		}
+	}
+
+	stat, err := load.CommitContext(commitCtx)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return loaded, nodeerr.ErrStopped
+	}
+	if load.Displaced > 0 && !opt.DryRun {
+		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
+			"samples", load.Displaced, "limit", r.Dir.Samples().Capacity(), "hint", capacityHint)
+	}
+	return report.Loaded{
+		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
+	}, err
+}
+
+// loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
+func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (report.Batch, error)) (more bool, err error) {
+	defer r.Panics.Catch("load data: next", &err)
+	batch, err := next()
+	if err == nil {
+		err = ctx.Err()
+	}
+	for i := 0; err == nil && i < len(batch.Samples); i++ {
+		err = add(load, batch.Samples[i])
+	}
+	if err != nil || len(batch.Columns) == 0 {
+		return batch.More, err
+	}
+
+	if err := load.NameColumns(batch.Columns); err != nil {
+		return false, fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
+	}
+	return batch.More, nil
+}
+
+// add adds a sample to load. It validates the sample first, so that invalid input is not reported as a storage error.
+func add(load *store.Load, sample []float32) error {
+	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
+		return fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
+	}
+	return load.Add(sample)
+}
+
+// Clear deletes the samples that this node loaded, or else those that it received.
+func (r *Replicator) Clear(received bool) (removed int, err error) {
+	if r.Life.Stopped.Reached() {
+		return 0, nodeerr.ErrStopped
+	}
+	removed, err = r.Dir.Samples().Clear(time.Now(), received)
+	return removed, orBusy(err)
+}
+
+// Origins lists the nodes that loaded the stored samples.
+func (r *Replicator) Origins() ([]report.DataOrigin, error) {
+	if r.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	stored, err := r.Dir.Samples().Origins(time.Now())
+	origins := make([]report.DataOrigin, len(stored))
+	for i, o := range stored {
+		origins[i] = report.DataOrigin(o)
+	}
+	return origins, err
+}
+
+// Stat returns the number and size of the stored samples.
+func (r *Replicator) Stat() (report.DataStat, error) {
+	if r.Life.Stopped.Reached() {
+		return report.DataStat{}, nodeerr.ErrStopped
+	}
+	stat, err := r.Dir.Samples().Stat()
+	return statOf(stat), err
+}
+
+// State returns what describes the stored samples besides their number and size.
+func (r *Replicator) State() (report.SampleState, error) {
+	stat, err := r.Dir.Samples().Stat()
+	if err != nil {
+		return report.SampleState{}, err
+	}
+	columns, swapped, err := r.Dir.Samples().Columns()
+	return report.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
+}
+
+func statOf(s store.Stat) report.DataStat {
+	return report.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
+}
+
+// Draw returns up to count distinct samples, chosen at random.
+func (r *Replicator) Draw(count int) ([][]float32, error) {
+	if r.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	return r.Dir.Samples().Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), count)
+}
+
+// orBusy marks the error of a concurrent load as [nodeerr.ErrBusy].
+func orBusy(err error) error {
+	if errors.Is(err, store.ErrLoading) {
+		return fmt.Errorf("%w: %w", nodeerr.ErrBusy, err)
+	}
+	return err
+}

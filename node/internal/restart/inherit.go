@@ -1,0 +1,93 @@
+package restart
+
+import (
+	"encoding/json"
+	"net"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/proxy"
+)
+
+// backlogTime allows for a full queue of handshakes, a few at a time. Clients that do not authenticate can delay all others
+// for that long, so it is less than peers take to declare the node dead.
+const backlogTime = 2 * time.Second
+
+// An Inheritance is what a node takes over from the previous program of its process.
+type Inheritance struct {
+	Sockets *handover.Set
+	Lock    *os.File // of the data directory; nil unless the node has restarted
+	state   state
+}
+
+// Inherit takes the files that a program has inherited for the node in dir. The program may be nil. Inherit closes the
+// listeners that cfg no longer has, because a new address can need the port of an old one.
+func Inherit(program Program, dir string, cfg config.Config) Inheritance {
+	in := Inheritance{Sockets: new(handover.Set)}
+	if program == nil {
+		return in
+	}
+
+	wanted := append(lists.Map(cfg.Forwards, proxy.PortKey),
+		handover.AdminKey, handover.Key(cfg.Gossip.Listen, "gossip"), handover.Key(cfg.Register.Listen, "register"))
+	for _, item := range program.Inherited() {
+		switch item.Name {
+		case handover.Lock:
+			in.Lock = item.File
+		case handover.Listener:
+			key := string(item.Data)
+			l, err := listenerOf(item.File, key, dir)
+			if err != nil { // the node binds the address again
+				continue
+			}
+			if slices.Contains(wanted, key) {
+				in.Sockets.InheritListener(key, l)
+			} else {
+				_ = l.Close()
+			}
+		case handover.State:
+			_ = json.Unmarshal(item.Data, &in.state) // without it, the node finds its paths again
+		case handover.Client, handover.Backend, handover.Spool:
+			in.Sockets.InheritConn(item)
+		default: // from a later release
+			_ = item.File.Close()
+		}
+	}
+	return in
+}
+
+// listenerOf returns the listener of an inherited file, and closes that.
+func listenerOf(file *os.File, key, dir string) (net.Listener, error) {
+	defer file.Close()
+	l, err := net.FileListener(file)
+	switch path := (config.Passage{Address: key}).Socket(); {
+	case err != nil:
+		return nil, err
+	case key == handover.AdminKey:
+		return sockfile.InheritAdmin(l, dir)
+	case path != "":
+		return sockfile.Inherit(l, path)
+	}
+	return l, nil
+}
+
+// BacklogUntil returns until when the connections that have waited during the restart may arrive, or zero after a start.
+func (in Inheritance) BacklogUntil() time.Time {
+	if in.Lock == nil {
+		return time.Time{}
+	}
+	return time.Now().Add(backlogTime)
+}
+
+// Close closes what a node that cannot start has inherited.
+func (in Inheritance) Close() {
+	in.Sockets.CloseUnused()
+	if in.Lock != nil {
+		_ = in.Lock.Close()
+	}
+}

@@ -1,0 +1,78 @@
+package restart
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/node/internal/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A state is what a node remembers across a restart although it would not save it, because it holds only for moments.
+type state struct {
+	Reach   *gossip.Reach  `json:"reach"`
+	Relays  []pki.Envelope `json:"relays"`  // the member records of Reach.Relays
+	Servers []pki.Envelope `json:"servers"` // those of Reach.Servers
+	Edges   []relay.Edge   `json:"edges"`
+
+	Backends []proxy.KnownBackend `json:"backends,omitempty"`
+
+	CaughtUpAt time.Time `json:"caught_up_at,omitzero"` // see gossip.Saved
+}
+
+// KeepPaths records how peers reach the node, and which members it relays for. It does nothing if reach is nil.
+func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
+	if reach == nil {
+		return
+	}
+	r.state.Reach = reach
+	r.state.Edges = edges
+	envelope := func(record *view.Contact) pki.Envelope { return record.Sealed }
+	r.state.Relays = lists.Map(reach.Relays, envelope)
+	r.state.Servers = lists.Map(reach.Servers, envelope)
+}
+
+// KeepBackends records the health of the TCP backends.
+func (r *Restarter) KeepBackends(known []proxy.KnownBackend) { r.state.Backends = known }
+
+// stateItem returns the state for the next program. Unless the node has saved all of its records, that must catch up.
+func (r *Restarter) stateItem(saved bool) handover.Item {
+	if !saved {
+		r.state.CaughtUpAt = time.Time{}
+	}
+	data, _ := json.Marshal(r.state) // cannot fail for this type
+	return handover.Item{Name: handover.State, Data: data}
+}
+
+// Restore adds what the node knew before its restart to its saved state.
+func (in Inheritance) Restore(saved *gossip.Saved, gate *wire.Gate) {
+	saved.CaughtUpAt = in.state.CaughtUpAt
+	if in.state.Reach == nil {
+		return
+	}
+	saved.Reach = new(*in.state.Reach)
+	saved.Reach.Relays = verified(gate, in.state.Relays)
+	saved.Reach.Servers = verified(gate, in.state.Servers)
+}
+
+// verified returns the member records that still verify.
+func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.Contact) {
+	for _, sealed := range envelopes {
+		if record, err := gate.Contact(time.Now(), wire.Envelope(sealed)); err == nil {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+// Edges returns the members that the node relayed for before its restart.
+func (in Inheritance) Edges() []relay.Edge { return in.state.Edges }
+
+// Backends returns the health of the TCP backends before the restart.
+func (in Inheritance) Backends() []proxy.KnownBackend { return in.state.Backends }

@@ -1,0 +1,117 @@
+package upstream
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+const (
+	maxChecks  = 8               // providers in one result
+	searchTime = 2 * time.Second // to find a provider beyond the view
+	probeTime  = 5 * time.Second // to connect to a provider and get its answer
+)
+
+// An Origin says who wants a test. A provider connects to a TCP backend only for an operator.
+type Origin uint8
+
+// The origins.
+const (
+	ByNode Origin = iota
+	ByOperator
+)
+
+// Check tests the path for an operator, and remembers the result. It returns nil if ctx ends first.
+func (u *Upstream) Check(ctx context.Context) []health.Check {
+	if checks := u.test(ctx, ByOperator); checks != nil {
+		return u.remember(checks)
+	}
+	return nil
+}
+
+// test tests the path to each provider concurrently. It returns nil if ctx ends first.
+func (u *Upstream) test(ctx context.Context, origin Origin) []health.Check {
+	if u.Name() == provider.AnyService {
+		return []health.Check{{Time: time.Now(), Message: "the rule is for every service; test one with g2g why SERVICE"}}
+	}
+
+	if len(u.Providers().Usable()) == 0 { // connecting makes the node search for providers beyond its view
+		if conn, err := u.config.Network.Connect(u.selection(ForTest)); err == nil {
+			defer conn.Close()
+			searching, cancel := context.WithTimeout(ctx, searchTime)
+			defer cancel()
+			attempt.AwaitConnection(searching, conn)
+		}
+	}
+
+	usable, checks := u.survey(u.config.Peers(ctx))
+	probed := make([]health.Check, min(len(usable), maxChecks))
+	var probes sync.WaitGroup
+	for i := range probed {
+		probes.Go(func() { probed[i] = u.probe(ctx, usable[i], origin) })
+	}
+	probes.Wait()
+
+	if len(usable) > 0 {
+		u.testOpen(ctx, probed, true, origin)
+	} else { // only then does the balancer stay connected to providers that are out of the query order
+		u.testOpen(ctx, checks, false, origin)
+	}
+
+	if ctx.Err() != nil {
+		return nil
+	}
+	return append(probed, checks...)
+}
+
+// probe tests the path to one provider over a new connection.
+func (u *Upstream) probe(ctx context.Context, p gossip.Place, origin Origin) health.Check {
+	a := new(attempt.Attempt)
+	err := u.sendProbe(ctx, p, a, origin)
+	if !a.Handed() { // the provider may have withdrawn the service since the survey
+		_, checks := u.survey(nil)
+		if i := slices.IndexFunc(checks, func(c health.Check) bool { return c.Provider == p.ID.String() }); i >= 0 {
+			return checks[i]
+		}
+	}
+
+	cause := u.causeOf(a, err)
+	switch {
+	case cause != "": // reported below
+	case err == nil:
+		return checkOf(p, "", "")
+	case !a.Handed():
+		cause = health.CauseUnreachable
+	default:
+		cause = health.CauseBackend
+	}
+	return u.failedAt(p, cause, err)
+}
+
+// sendProbe tests the path to p over a new connection, and returns nil if the provider accepts the test.
+func (u *Upstream) sendProbe(ctx context.Context, p gossip.Place, a *attempt.Attempt, origin Origin) error {
+	only := u.selection(ForTest)
+	only.Searches = nil
+	only.Filter.Peer = p.ID
+	conn, err := u.config.Network.Connect(only)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return u.sendProbeOver(ctx, conn, a, origin)
+}
+
+// sendProbeOver is like sendProbe for an existing connection.
+func (u *Upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, a *attempt.Attempt, origin Origin) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	return u.config.Probe(attempt.NewContext(ctx, a), conn, u.Name(), u.filter.Protocol, origin)
+}

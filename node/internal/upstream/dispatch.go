@@ -1,0 +1,132 @@
+package upstream
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
+)
+
+// A waiting call is tried again after a pause that doubles from firstPause up to maxPause.
+const (
+	firstPause = 50 * time.Millisecond
+	maxPause   = 500 * time.Millisecond
+)
+
+// A Try offers a call to one provider. It reports whether the call may be offered to another.
+type Try func(conn grpc.ClientConnInterface, a *Attempt) (again bool, err error)
+
+// Dispatch offers a call of a rule to one provider after another. If none takes it and the forward waits, it
+// starts over until ctx ends.
+func (h *Holder) Dispatch(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) error {
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+		u := h.Acquire()
+		again, err := u.Offer(ctx, rule, call, try)
+		h.Release(u)
+
+		switch {
+		case !again:
+			return err
+		case ctx.Err() != nil:
+			return status.FromContextError(ctx.Err()).Err()
+		case !u.Wait || status.Code(err) == codes.PermissionDenied:
+			return u.denialOr(err, rule, call)
+		}
+		chans.Sleep(ctx, pause)
+	}
+}
+
+// denialOr returns a denial instead of UNAVAILABLE if only the allow list keeps the providers out, and otherwise err.
+func (u *Upstream) denialOr(err error, rule *inflight.Rule, call *inflight.Call) error {
+	if status.Code(err) != codes.Unavailable {
+		return err
+	}
+
+	excluded, ok := u.Providers().Excluded()
+	askedForOthers := u.named && !u.filter.Allow.Matches(excluded)
+	if !ok || askedForOthers {
+		return err
+	}
+	call.Attribute(inflight.ByForward, false)
+	return rule.Deny(excluded)
+}
+
+// Offer tries the providers that are available now, until one takes the call or none is left. It reports whether the
+// call may be offered again later.
+func (u *Upstream) Offer(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) (again bool, err error) {
+	if allowsNobody := u.Allow == config.Allow() || !u.Allow.IsSet(); allowsNobody {
+		_, checks := u.survey(nil)
+		u.remember(checks)
+		return false, rule.Deny(pki.ID{})
+	}
+	if u.only.Conn != nil {
+		return u.offerToMember(call, try)
+	}
+
+	conn, err := u.conn()
+	if err != nil {
+		return true, status.Errorf(codes.Unavailable, reason.ForwardFormat, u.Name(), err)
+	}
+
+	last, again, err := u.offerToEach(ctx, conn, call, try)
+	if err != nil && ctx.Err() == nil && u.noteCall(&last.Attempt, err) == health.CauseDenied {
+		rule.Refused()
+	}
+	return again, err
+}
+
+// offerToMember is Offer for a caller that has chosen the only provider.
+func (u *Upstream) offerToMember(call *inflight.Call, try Try) (again bool, err error) {
+	a := u.newAttempt(call)
+	a.Last.Store(true)
+	a.Picked(u.only.ID)
+	if err := a.CheckAllowed(); err != nil {
+		return false, err
+	}
+
+	again, err = try(u.only.Conn, a)
+	a.attribute(err)
+	return again && u.Wait, err
+}
+
+// offerToEach is Offer on the load-balanced connection. It also returns the last attempt.
+func (u *Upstream) offerToEach(ctx context.Context, conn *grpc.ClientConn, call *inflight.Call, try Try) (a *Attempt, again bool, err error) {
+	var refused attempt.Refusals
+	var refusal error // of the latest provider
+	for {
+		a = u.newAttempt(call)
+		a.Refused = refused
+		a.Waits = u.Wait && !u.tunnels()
+		again, err = try(conn, a)
+		if a.Handed() || refusal == nil { // otherwise, the last refusal is why the call fails
+			a.attribute(err)
+		}
+		if !again || ctx.Err() != nil {
+			return a, again, err
+		}
+
+		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
+		if !a.Handed() {           // no provider has a connection
+			why := status.Convert(err).Message() + u.hint()
+			if inflight.IsDraining(refusal) { // its advertisement says only that it is unhealthy
+				why = status.Convert(refusal).Message() + ", and no other provider is available"
+			}
+			return a, true, status.Errorf(codes.Unavailable, reason.ForwardFormat, u.Name(), why)
+		}
+
+		refusal = err
+		if !refused.Add(&a.Attempt, len(u.Providers().Usable())) {
+			return a, true, err
+		}
+	}
+}

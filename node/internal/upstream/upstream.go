@@ -1,0 +1,184 @@
+// Package upstream is one caller's side of a service: its providers, its connection to them, and why its path last failed.
+// An [Upstream] offers each call of a forward to one provider after another, and a [Source] feeds a balancer.
+//
+// The package must not decide who qualifies, which package provider does, or carry messages, which package proxy does.
+package upstream
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A Network is the node as an upstream sees it.
+type Network interface {
+	// Snapshot returns the members now. If withSelf is set and the node is a provider, it comes first.
+	Snapshot(withSelf bool) provider.Snapshot
+
+	// Connect returns a load-balanced connection.
+	Connect(Selection) (*grpc.ClientConn, error)
+}
+
+// Config lists what an upstream needs.
+type Config struct {
+	Network Network
+	Calls   *inflight.Tracker
+
+	// Peers returns all known peers, including those that are not available.
+	Peers func(context.Context) []gossip.Peer
+
+	// RolesCommand returns the command that adds a role to those of a member, which is this node if the chain is zero.
+	RolesCommand func(member pki.Chain, role string) string
+
+	// Probe makes the call that tests the path to a service, and returns nil if the provider accepts it.
+	Probe func(ctx context.Context, conn *grpc.ClientConn, service, protocol string, origin Origin) error
+}
+
+// An Upstream is the connection that a forward uses with one version of its settings.
+type Upstream struct {
+	config.Passage
+	config Config
+	filter provider.Filter
+	use    Use
+	named  bool   // see Dial
+	only   Member // if it has a connection, that replaces the load-balanced one
+
+	services serviceCache // see ForService and ForMember
+
+	users    atomic.Int64    // counted by its holders; the result of ForService can have several
+	replaced *atomic.Bool    // shared with the upstreams that are narrowed from this one
+	draining context.Context //nolint:containedctx // see Draining
+	drain    context.CancelFunc
+
+	failure   atomic.Pointer[[]health.Check] // nil unless the path is failing
+	unlisted  bool                           // no status shows the failure, so there are no retests
+	retesting sync.Once
+	ctx       context.Context //nolint:containedctx // ends the retests
+	cancel    context.CancelFunc
+
+	mu   sync.Mutex
+	made *grpc.ClientConn
+	lent *grpc.ClientConn // see Borrow
+}
+
+// A Member is a provider that the caller has chosen.
+type Member struct {
+	ID    pki.ID
+	Chain pki.Chain // for a member that may be outside the query order; may be zero
+	Conn  SharedConn
+}
+
+// New returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.
+func New(c Config, rule config.Passage, portRules []config.Passage) *Upstream {
+	u := &Upstream{Passage: rule, config: c, filter: provider.ForRule(rule, portRules), use: ForCalls, replaced: new(atomic.Bool)}
+	if u.tunnels() {
+		u.use = ForTunnels
+	}
+	u.ctx, u.cancel = context.WithCancel(context.Background())
+	u.draining, u.drain = context.WithCancel(context.Background())
+	return u
+}
+
+// A Dial describes a caller that has no port.
+type Dial struct {
+	Named   bool   // it has chosen the allow list, so the providers outside it are of no interest
+	Program bool   // it is the program that embeds the node
+	Only    Member // zero if it takes any provider
+}
+
+// NewDialed is like New for a caller that has no port.
+func NewDialed(c Config, rule config.Passage, d Dial) *Upstream {
+	u := New(c, rule, nil)
+	u.unlisted = true
+	u.named = d.Named
+	u.only = d.Only
+	if d.Program {
+		u.use = ForProgram
+	}
+	return u
+}
+
+// Narrow returns an upstream with the settings of u for one service, and for one member unless only is zero.
+func (u *Upstream) Narrow(service string, only Member) *Upstream {
+	rule := u.Passage
+	rule.Service = service + strings.TrimPrefix(u.Service, u.Name()) // with the tags
+	narrowed := NewDialed(u.config, rule, Dial{Only: only})
+	narrowed.replaced = u.replaced
+	return narrowed
+}
+
+// HasOneProvider reports whether the caller has chosen the only provider.
+func (u *Upstream) HasOneProvider() bool { return u.only.Conn != nil }
+
+// Filter returns the description of the upstream's providers.
+func (u *Upstream) Filter() provider.Filter { return u.filter }
+
+// Providers applies the upstream's filter to the members now.
+func (u *Upstream) Providers() provider.Choice {
+	from := u.config.Network.Snapshot(provider.IncludesSelf(u.Passage))
+	return provider.Choose(u.filter, from, u.config.Calls.Provider)
+}
+
+// tunnels reports whether the providers have TCP routes.
+func (u *Upstream) tunnels() bool { return u.filter.Protocol == config.ProtocolTCP }
+
+// conn returns the load-balanced connection. It is created on first use, because the node may not have joined a
+// network when the forward is configured.
+func (u *Upstream) conn() (conn *grpc.ClientConn, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.made == nil {
+		u.made, err = u.config.Network.Connect(u.selection(u.use))
+	}
+	return u.made, err
+}
+
+// Connect connects to a provider if necessary, and reports whether that succeeded before ctx ended.
+func (u *Upstream) Connect(ctx context.Context) bool {
+	conn, err := u.conn()
+	return err == nil && attempt.AwaitConnection(ctx, conn)
+}
+
+// Draining returns a context that ends when the settings no longer apply to new calls.
+func (u *Upstream) Draining() context.Context { return u.draining }
+
+// Drain ends the context of Draining.
+func (u *Upstream) Drain() { u.drain() }
+
+// Close closes the connection, and waits for its resolver.
+func (u *Upstream) Close() {
+	u.cancel()
+	u.services.close()
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.made != nil {
+		_ = u.made.Close()
+	}
+}
+
+// Fallback returns why a forward in connection mode must pass on single calls, or "". It falls back if even one
+// provider cannot take whole connections, because all connections would otherwise gather at the other providers.
+func (u *Upstream) Fallback() string {
+	if u.Balance != config.BalanceConnection {
+		return ""
+	}
+	for _, p := range u.Providers().Usable() {
+		if !u.filter.Offer(p).Has(view.OfferConnections) {
+			return "provider " + p.Name + ` has no route with balance = "connection"`
+		}
+	}
+	return ""
+}
