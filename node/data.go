@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -91,9 +91,9 @@ func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32
 }
 
 func (n *Node) load(ctx context.Context, opt store.LoadOptions, next func() ([][]float32, bool, error)) (Loaded, error) {
-	l, err := n.instance().Replicator.Load(ctx, opt, func() (report.Batch, error) {
+	l, err := n.instance().Replicator.Load(ctx, opt, func() (core.LoadBatch, error) {
 		samples, more, err := next()
-		return report.Batch{Samples: samples, More: more}, err
+		return core.LoadBatch{Samples: samples, More: more}, err
 	})
 	return Loaded{Added: l.Added, Duplicates: l.Duplicates, Stat: DataStat(l.Stat), Removed: l.Removed, Displaced: l.Displaced}, err
 }

@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 )
 
 // Errors returned by this package, usually wrapped. Test for them with [errors.Is]. Unless
@@ -13,31 +13,31 @@ var (
 	ErrFolderBusy = store.ErrBusy
 
 	// ErrNoNetwork means that the node has not joined a network.
-	ErrNoNetwork = nodeerr.ErrNoNetwork
+	ErrNoNetwork = core.ErrNoNetwork
 
 	// ErrHasNetwork means that the node already belongs to a network.
-	ErrHasNetwork = nodeerr.ErrHasNetwork
+	ErrHasNetwork = core.ErrHasNetwork
 
 	// ErrRefused means that a request was rejected, such as one to join, to issue a token or to evict
 	// a member. It also means that an allow list refused a connection, or that this node is no longer
 	// a member.
-	ErrRefused = nodeerr.ErrRefused
+	ErrRefused = core.ErrRefused
 
 	// ErrUnreachable means that the node could not reach another node or a service, for example in
 	// [Start], [Node.DialContext], [Node.Ping] or [Node.Evict].
-	ErrUnreachable = nodeerr.ErrUnreachable
+	ErrUnreachable = core.ErrUnreachable
 
 	// ErrInvalid means that the caller passed an invalid argument.
-	ErrInvalid = nodeerr.ErrInvalid
+	ErrInvalid = core.ErrInvalid
 
 	// ErrNoToken means that the ID passed to [Node.Revoke] does not match exactly one of the tokens
 	// that this node issued.
-	ErrNoToken = tokens.ErrNoToken
+	ErrNoToken = records.ErrNoToken
 
 	// ErrBusy means that the node is overloaded or has reached a rate limit. Retry the operation
 	// later.
-	ErrBusy = nodeerr.ErrBusy
+	ErrBusy = core.ErrBusy
 
 	// ErrStopped means that the method needs a running node, and the node has stopped.
-	ErrStopped = nodeerr.ErrStopped
+	ErrStopped = core.ErrStopped
 )

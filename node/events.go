@@ -5,8 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -53,7 +52,7 @@ const (
 
 	// EventGap means that events were dropped because the reader fell behind. Call [Node.Peers] to
 	// get the current state.
-	EventGap = string(eventlog.KindGap)
+	EventGap = string(core.KindGap)
 
 	// EventEvicted means that a peer or this node lost its membership.
 	EventEvicted = string(gossip.KindEvicted)
@@ -104,7 +103,7 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 // ErrEvictedID means that a sender is a member, but that this node or one of its ancestors has
 // evicted the sender's ID. The identity has joined again through another member. A program that
 // authorizes senders by their ID should refuse it.
-var ErrEvictedID = nodeerr.ErrEvictedID
+var ErrEvictedID = core.ErrEvictedID
 
 // AuthorizeBroadcast returns an error unless the sender of a broadcast is still a member, and passes
 // the list as the caller of a service would. If the list refuses it, the node emits a rate-limited
@@ -114,7 +113,7 @@ func (n *Node) AuthorizeBroadcast(e Event, allow AllowList) error {
 	return n.instance().AuthorizeBroadcast(e.sender, e.Broadcast, allow)
 }
 
-func eventOf(e eventlog.Event) Event {
+func eventOf(e core.LoggedEvent) Event {
 	return Event{
 		Sequence: e.Seq, Time: e.Time, Kind: string(e.Kind), Severity: string(e.Severity), Detail: e.Detail, Peer: e.Peer, Name: e.Name,
 		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number, sender: e.Sender, Roles: e.Roles,

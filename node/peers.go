@@ -11,9 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/data/summary"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -24,14 +22,14 @@ import (
 // Errors returned by [Node.Dial] and [Node.DialContext].
 var (
 	// ErrNoPeer means that no peer matches the name or ID.
-	ErrNoPeer = nodeerr.ErrNoPeer
+	ErrNoPeer = core.ErrNoPeer
 
 	// ErrAmbiguous means that the name or ID prefix matches more than one member; see [Node.Dial].
-	ErrAmbiguous = nodeerr.ErrAmbiguous
+	ErrAmbiguous = core.ErrAmbiguous
 
 	// ErrNoPort means that the target cannot be called because it is a client-mode member, which has no
 	// port. That can be this node itself.
-	ErrNoPort = nodeerr.ErrNoPort
+	ErrNoPort = core.ErrNoPort
 )
 
 // A Caller identifies the member behind a call or a connection. See [CallerFrom] and [CallerOf].
@@ -106,10 +104,10 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 }
 
 // list returns the members that the node knows. It fails if the node has not joined a network or has stopped.
-func (n *Node) list(ctx context.Context) (membership.Listing, error) {
+func (n *Node) list(ctx context.Context) (core.Listing, error) {
 	self := n.instance().Self
 	if _, err := self.Require(); err != nil {
-		return membership.Listing{}, err
+		return core.Listing{}, err
 	}
 	return self.List(ctx)
 }
@@ -118,7 +116,7 @@ func peerOf(p gossip.Overview) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
 		Run: p.Run(), Group: p.Group, Age: p.Age, Latency: p.Latency, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
-		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)), Release: p.Release,
+		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, gossip.SyncUnknown)), Release: p.Release,
 	}
 }
 
@@ -133,7 +131,7 @@ func peerOf(p gossip.Overview) Peer {
 func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err error) {
 	known, err := n.list(ctx)
 	if err == nil && known.Evicted != "" {
-		err = nodeerr.NotMember(known.Evicted)
+		err = core.NotMember(known.Evicted)
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("members: %w", err)

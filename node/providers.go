@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -62,7 +62,7 @@ func (n *Node) Providers(ctx context.Context, service string, allow AllowList) (
 }
 
 // serverAsPeer returns a server without any measurements.
-func serverAsPeer(s membership.Server) Peer {
+func serverAsPeer(s core.Server) Peer {
 	return Peer{
 		ID: s.ID, Name: s.Name, Mode: s.Mode, State: s.State.String(), Run: s.Run(), Addresses: slices.Clone(s.Addresses),
 		Tags: pki.TagMap(s.Tags), Roles: s.Roles, Release: s.Release,

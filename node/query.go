@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/queries"
@@ -52,7 +52,7 @@ func (n *Node) HandleSignedQuery(name string, h QueryHandler, from ...ID) error 
 // Unless the list allows everyone, the query must also be signed and not repeated, as for
 // [Node.HandleQuery]. A handler can call it more than once, for example after it has waited.
 func (n *Node) AuthorizeQuery(ctx context.Context, allow AllowList) error {
-	if err := membership.CheckList(allow); err != nil {
+	if err := core.CheckList(allow); err != nil {
 		return err
 	}
 	return n.instance().Queries.Authorize(ctx, allow)

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
 // An AllowList names the members that may use a service. Create one with [Allow]. The zero value
@@ -65,7 +65,7 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // service config, for example one with a retry policy, should select "g2g_query_order" as its
 // load balancer.
 func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	if _, err := balancer.ParseTarget(target); err != nil {
+	if _, err := upstream.ParseTarget(target); err != nil {
 		return nil, fmt.Errorf("new client: %w", err)
 	}
 
@@ -86,6 +86,6 @@ func (n *Node) DialOptions(allow AllowList, own ...grpc.DialOption) ([]grpc.Dial
 	}
 
 	// Later options win, so the caller can replace the default service config, but not the node's own options.
-	defaults := []grpc.DialOption{grpc.WithDefaultServiceConfig(balancer.ServiceConfig)}
+	defaults := []grpc.DialOption{grpc.WithDefaultServiceConfig(upstream.ServiceConfig)}
 	return slices.Concat(defaults, own, nodeOptions), nil
 }

@@ -3,17 +3,17 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 )
 
 // Errors returned by [Node.RemoveTags]. In both cases, no tags are removed.
 var (
 	// ErrConfigured means that the tag is set in the node's configuration or by "g2g tags set",
 	// so it can be removed only there.
-	ErrConfigured = nodeerr.ErrConfigured
+	ErrConfigured = core.ErrConfigured
 
 	// ErrNoTag means that the node has no tag with the given key.
-	ErrNoTag = nodeerr.ErrNoTag
+	ErrNoTag = core.ErrNoTag
 )
 
 // Tags returns a copy of this node's tags, including those set with [Node.SetTags].

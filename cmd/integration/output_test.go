@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
-	"github.com/g2g-net/g2g/cmd/internal/certs"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
@@ -70,11 +69,11 @@ func TestFormats(t *testing.T) {
 			cli.WriteObject(&b, format, p.Self.Status, p.Self.Name, inspect.StatusFields(p)),
 			members.NominationListing(now).Write(&b, format, nominations),
 			inspect.EventListing.Write(&b, format, events),
-			cli.WriteObject(&b, format, api.CertsOf(p)[2], "node-c", certs.ChainFields(api.CertsOf(p)[2], p)),
+			cli.WriteObject(&b, format, api.CertsOf(p)[2], "node-c", inspect.ChainFields(api.CertsOf(p)[2], p)),
 			inspect.PeerListing.Write(&b, format, nil),
 			settings.SeedListing(now).Write(&b, format, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
-			certs.DueListing(now).Write(&b, format, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
-			cli.WriteObject(&b, format, rotated, "8", certs.RotatedFields(rotated, now)),
+			inspect.DueListing(now).Write(&b, format, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
+			cli.WriteObject(&b, format, rotated, "8", inspect.RotatedFields(rotated, now)),
 			doctor.WriteFindings(&b, format, findings),
 			cli.WriteObject(&b, format, measured, "", bench.Fields(measured)),
 		} {

@@ -15,7 +15,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -146,7 +145,7 @@ func TestTopFiltersLikePeers(t *testing.T) {
 		"state:dead", "mode:server", "reason:silent", "name:*-[bc]", "serves:hello.*", "via:node-b", "tag:zone=eu", "tag:zone",
 		"group:A", "unreachable:true", "role:db",
 	}
-	for key := range peerfilter.Keys {
+	for key := range api.FilterKeys {
 		if !slices.ContainsFunc(filters, func(f string) bool { return strings.HasPrefix(f, key+":") }) {
 			t.Errorf("the filter key %s is not tested", key)
 		}

@@ -53,7 +53,7 @@ func TestTopLevelHasOnlyAllowedEntries(t *testing.T) {
 }
 
 // testDirectories hold only tests. A source file in one would make it a package that programs can import.
-var testDirectories = []string{"cmd/e2e", "cmd/integration", "docs/checks", "node/integration"}
+var testDirectories = []string{"cmd/e2e", "cmd/integration", "docs/checks", "node/integration", "node/internal/checks"}
 
 func onlyTests(s source) []string {
 	if s.test() || !slices.Contains(testDirectories, s.pkg()) {

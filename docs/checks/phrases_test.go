@@ -9,7 +9,7 @@ import (
 )
 
 // phraseFiles may match the text of a message: the first for released versions of g2g, and the second for libraries.
-var phraseFiles = []string{"proto/reason/released.go", "node/internal/base/libtext/libtext.go"}
+var phraseFiles = []string{"proto/reason/released.go", "node/internal/base/libtext.go"}
 
 var (
 	// messageNames matches the fields and functions that yield the text of an error, a status, an event or advice.
@@ -20,7 +20,7 @@ var (
 	wordless = regexp.MustCompile(`^"[ :]*"$`)
 )
 
-const matchesText = "matches the text of a message: use a reason.Code or a typed error, or add the phrase to package reason or libtext"
+const matchesText = "matches the text of a message: use a reason.Code or a typed error, or add the phrase to package reason or to base/libtext.go"
 
 // noTextMatching forbids product code to search a message or to compare it with a phrase. It works without types, so it
 // follows a message through local variables, but not into another function.

@@ -10,11 +10,10 @@ import (
 
 // pure lists the state machine's packages. They must not use a clock, socket, file, lock or
 // goroutine, or any randomness that they are not given.
-var pure = []string{"pki", "node/internal/gossip", "node/internal/view", "node/internal/testhook", "node/stale", "node/internal/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/internal/transfers", "node/internal/latency", "node/order", "node/distance", "node/internal/liveness", "node/internal/data/summary", "node/internal/trust/revocations", "node/internal/lists", "node/internal/records", "node/internal/trust/admissions", "node/internal/allow", "node/internal/trust/roles", "node/internal/access", "node/internal/data/manifest", "node/internal/balance", "node/internal/patience", "cmd/internal/serve/roster", "proto/reason"}
-
-// required lists the pure packages that must exist. If one is empty, the rule is checking the wrong
-// paths.
-var required = pure[:9]
+var pure = slices.Concat(
+	internal("access", "allow", "balance", "gossip", "latency", "lists", "liveness", "patience", "records", "signature", "transfers", "view"),
+	[]string{"pki", "proto/reason", "cmd/internal/serve/roster"},
+)
 
 // effects lists the standard packages that have side effects. Each includes its subpackages.
 var effects = []string{"context", "io/ioutil", "log", "net", "os", "plugin", "runtime", "sync", "syscall", "testing", "unsafe"}
@@ -149,7 +148,7 @@ func TestMachineIsPure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, pkg := range required {
+	for _, pkg := range pure {
 		if !slices.ContainsFunc(sources, func(s source) bool { return s.pkg() == pkg && !s.test() }) {
 			t.Errorf("%s: no source file: the rule has checked nothing there", pkg)
 		}
@@ -163,7 +162,7 @@ func TestPurityRuleRejectsViolations(t *testing.T) {
 		{"node/node.go", of(`import "os"`), nil},
 		{"pki/a_test.go", of(`import "os"`), nil},
 		{file, of(`import ("crypto/tls"; "io"; "net/netip"; "` + module + `/pki/vector")`), nil},
-		{"node/internal/view/a.go", of(`import "` + module + `/node/stale"`), nil},
+		{"node/internal/view/a.go", of(`import "` + module + `/node/internal/liveness"`), nil},
 		{"node/internal/view/a.go", of(`import "` + module + `/node/internal/wire"`), []string{"node/internal/view/a.go:1: imports " + module + "/node/internal/wire: the state machine may import only pure packages"}},
 		{file, of(`import "golang.org/x/net/trace"`), []string{"pki/a.go:1: imports golang.org/x/net/trace: the state machine may use only the standard library"}},
 		{file, of(`import "golang.org/x/time/rate"`, `func f(l *rate.Limiter, t time.Time) { l.AllowN(t, 1)`, `l.Allow() }`), []string{"pki/a.go:3: Allow of a limiter reads a clock: pass the time as an argument"}},

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 )
 
 // prefix starts the name of every g2g environment variable.
@@ -138,7 +138,7 @@ func nearVariable(name string) string {
 	best, nearest := "", 3 // more than two typos make it a different name
 	for _, v := range Variables() {
 		candidate := strings.TrimPrefix(v.Name, prefix)
-		distance := spelling.Distance(word, candidate)
+		distance := naming.EditDistance(word, candidate)
 		if distance < nearest && (distance <= 1 || len(candidate) >= longName) {
 			best, nearest = v.Name, distance
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/outbound"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -114,7 +114,7 @@ func (k Key) foldNames(texts []string) []string {
 	if k.Path != "name" && k.Type != Members {
 		return texts
 	}
-	return lists.Map(texts, spelling.FoldName)
+	return lists.Map(texts, naming.FoldName)
 }
 
 func (k Key) assignPassages(list *[]Passage, texts []string) error {

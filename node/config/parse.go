@@ -14,7 +14,7 @@ import (
 	// may change in a new version of the module, which this package's tests would detect.
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/text"
 )
 
@@ -65,7 +65,7 @@ func errTooLarge(file string) error {
 
 // syntaxError formats an error of the TOML parser, with its line and column if they are known.
 func syntaxError(data []byte, file string, err error) error {
-	text := libtext.TOMLMessage(err)
+	text := base.TOMLMessage(err)
 	var at *toml.DecodeError
 	if !errors.As(err, &at) {
 		return fmt.Errorf("%s: %s", file, printable(text))
@@ -117,7 +117,7 @@ func nameCharacter(message string, rest []byte) string {
 	if size == 1 {
 		name = fmt.Sprintf("0x%02X (not UTF-8)", rest[0])
 	}
-	if renamed, ok := libtext.RenameTOMLByte(message, rest[0], name); ok {
+	if renamed, ok := base.RenameTOMLByte(message, rest[0], name); ok {
 		return renamed
 	}
 	return message + "; found " + name

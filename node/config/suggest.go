@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 )
 
 // suggestion returns a suffix for an error that names the known word closest to word. It returns ""
@@ -12,7 +12,7 @@ import (
 func suggestion(word string, known []string) string {
 	best, nearest := "", 3 // more than two typos make it a different word
 	for _, candidate := range known {
-		d := spelling.Distance(word, candidate)
+		d := naming.EditDistance(word, candidate)
 		if strings.HasSuffix(candidate, "."+word) {
 			d = 1 // the right key outside its table
 		}

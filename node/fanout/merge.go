@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // Merge reduces the answers in r to a single value. It decodes each answer with read and combines
@@ -20,7 +20,7 @@ import (
 // of the same handler in different ways.
 func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, next T) T) (value T, merged int, err error) {
 	var errs []error
-	recoverer := panics.New(nil) // no log, because err reports everything
+	recoverer := base.NewRecoverer(nil) // no log, because err reports everything
 	for _, a := range r.Answers {
 		if a.Unknown {
 			continue // the answer holds only the node's links
@@ -43,7 +43,7 @@ func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, nex
 
 // mergeOne decodes one answer with read, and passes the result to combine. It returns an error if the
 // answer is an error, if read fails, or if either function panics.
-func mergeOne[T any](recoverer *panics.Recoverer, a Answer, read func(Answer) (T, error), combine func(T) T) (value T, err error) {
+func mergeOne[T any](recoverer *base.Recoverer, a Answer, read func(Answer) (T, error), combine func(T) T) (value T, err error) {
 	if a.Error != "" {
 		return value, fmt.Errorf("%q", a.Error) // quoted, because the text comes from a peer
 	}

@@ -7,22 +7,22 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // FirstTokenLife is the lifetime of the tokens that [Found] issues.
-const FirstTokenLife = enroll.TokenLife
+const FirstTokenLife = members.TokenLife
 
 // Found creates a network and writes the files of its first node to dir. An empty network name defaults to the node's
 // name. Found issues a token for each of tokenModes, unless the node's registration address is unknown until it runs.
 //
 // Found returns [node.ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
 // interrupted, Found completes it with the existing keys.
-func Found(dir string, cfg config.Config, network string, tokenModes ...pki.Mode) (report.Founded, error) {
+func Found(dir string, cfg config.Config, network string, tokenModes ...pki.Mode) (core.Founded, error) {
 	return instance.Found(dir, cfg, network, tokenModes)
 }
 

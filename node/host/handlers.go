@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
@@ -63,7 +63,7 @@ func (n *Node) RestoreEvent(ctx context.Context, e Event, senderChain []byte) (E
 		err = errors.New("the admission chain does not belong to the sender")
 	}
 	if err != nil {
-		return Event{}, fmt.Errorf("restore event: %w", nodeerr.Also(err, node.ErrInvalid))
+		return Event{}, fmt.Errorf("restore event: %w", core.Also(err, node.ErrInvalid))
 	}
 
 	err = self.Await(ctx, catchUpPoll, func(now time.Time, m *gossip.Machine) bool { return m.CaughtUp(now) })

@@ -11,22 +11,22 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/restart"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // JoinTimeout limits one call of [Node.Join], across all of the token's addresses.
-const JoinTimeout = enroll.JoinTimeout
+const JoinTimeout = members.JoinTimeout
 
 // A Program is a process that can replace itself with another program, without stopping its node's connections.
 type Program = restart.Program
 
 // An Item is what a [Program] hands over to the next one.
-type Item = handover.Item
+type Item = sockets.HandoverItem
 
 // A Reloader connects a running node to the source of its configuration.
 type Reloader = admin.Reloader
@@ -35,7 +35,7 @@ type Reloader = admin.Reloader
 type Setting = admin.Setting
 
 // A Picture is a snapshot of a node's state.
-type Picture = report.Picture
+type Picture = core.Picture
 
 // Options holds what the command passes to its node. All fields are optional.
 type Options struct {
@@ -103,7 +103,7 @@ func (n *Node) Entered() <-chan struct{} { return n.instance().Life.Entered }
 //
 // Join returns [node.ErrHasNetwork] if the node already belongs to a network, [node.ErrRefused] if the token
 // is rejected, and [node.ErrUnreachable] if no member responds.
-func (n *Node) Join(ctx context.Context, token pki.Token, at string) (report.Joined, error) {
+func (n *Node) Join(ctx context.Context, token pki.Token, at string) (core.Joined, error) {
 	return n.instance().Enroller.Join(ctx, token, at)
 }
 
@@ -117,6 +117,6 @@ func (n *Node) JoinUntil(ctx context.Context, token pki.Token, at string) error 
 func (n *Node) Picture(ctx context.Context) (Picture, error) { return n.instance().Picture(ctx) }
 
 // DataStat returns the number and size of the samples that the node stores.
-func (n *Node) DataStat(context.Context) (report.DataStat, error) {
+func (n *Node) DataStat(context.Context) (core.DataStat, error) {
 	return n.instance().Replicator.Stat()
 }

@@ -10,13 +10,12 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/services"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -28,7 +27,7 @@ import (
 // the host can bind member addresses if a rule asks for them.
 func Preflight(cfg config.Config, mode pki.Mode, depth int) error {
 	if depth < 1 || depth > pki.MaxDepth {
-		return fmt.Errorf("%w: depth %d is not between 1 and %d", nodeerr.ErrInvalid, depth, pki.MaxDepth)
+		return fmt.Errorf("%w: depth %d is not between 1 and %d", core.ErrInvalid, depth, pki.MaxDepth)
 	}
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -40,14 +39,14 @@ func Preflight(cfg config.Config, mode pki.Mode, depth int) error {
 func CheckEnvironment(cfg config.Config) error { return outbound.CheckEnvironment(cfg.Outbound.Proxy) }
 
 // Unlisted returns the rules of cfg that lack an allow list. They do not keep a node from starting, but serve no one.
-func Unlisted(cfg config.Config) []report.Unlisted { return services.Unlisted(&cfg) }
+func Unlisted(cfg config.Config) []core.Unlisted { return services.Unlisted(&cfg) }
 
 // IsRestriction reports whether a node refuses to start with the default of a setting that the configuration file sets.
 func IsRestriction(key string) bool { return instance.IsRestriction(key) }
 
 // CheckBackends returns an error if a route leads to the admin socket of dir.
 func CheckBackends(dir string, routes ...config.Passage) error {
-	return sockfile.CheckBackends(dir, routes...)
+	return sockets.CheckBackends(dir, routes...)
 }
 
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later
@@ -61,7 +60,7 @@ func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 		Features: view.Features, Interval: view.DeclaredInterval(cfg.Gossip.Interval), Left: true,
 	}
 	if mode == pki.Server {
-		c.Addresses = dialer.PlannedGossipAddresses(cfg)
+		c.Addresses = network.PlannedGossipAddresses(cfg)
 		c.Offers = services.OffersOf(nil, cfg.Routes, nil)
 		c.Serves = view.Available(c.Offers)
 		c.OffersRelay = cfg.Relay.Offer

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -51,7 +51,7 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 	}
 	pollListing = pollListing || x.peer(victim.id) == nil // x has no events about a member outside its view
 	for began := time.Now(); time.Since(began) < time.Minute; m.advance(20*time.Millisecond + time.Since(began)/10) {
-		if slices.ContainsFunc(x.parts.Events.Ring.Since(0, time.Now()), func(e eventlog.Event) bool {
+		if slices.ContainsFunc(x.parts.Events.Ring.Since(0, time.Now()), func(e core.LoggedEvent) bool {
 			return e.Seq > lastEventSeq && e.Kind == kind && e.Peer == victim.id
 		}) {
 			return "its event"

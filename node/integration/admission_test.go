@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -201,7 +201,7 @@ func TestJoinRetriesWhenRateLimited(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
 		}
-		if time.Since(began) < enroll.CrowdedPause/2 {
+		if time.Since(began) < members.CrowdedPause/2 {
 			t.Error("Join returned too soon to have been rate limited")
 		}
 		stopAll([]*testNode{founder, joiner})

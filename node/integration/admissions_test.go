@@ -14,7 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -26,7 +26,7 @@ import (
 )
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
-func (tn *testNode) admissions(peer string) report.Admissions {
+func (tn *testNode) admissions(peer string) core.Admissions {
 	return testutil.Must(tn.parts.Admin().Admissions(context.Background(), peer))
 }
 
@@ -114,7 +114,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
-			revoke := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
+			revoke := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
 				KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
@@ -155,7 +155,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, node.ErrRefused) {
 			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
-		byFounderKey := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
+		byFounderKey := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
 			if _, err := nodes[1].parts.Admin().Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
@@ -178,16 +178,16 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
 		rule := root.parts.Admin().Rule
-		plan := testutil.Must(rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
+		plan := testutil.Must(rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
 		for _, r := range plan.Rulings {
 			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
 		}
-		if _, err := rule(ctx, report.RuleRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := rule(ctx, core.RevocationRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("submitting only part of the plan: got %v, want ErrNotAbove", err)
 		}
-		testutil.Must(rule(ctx, report.RuleRequest{Sealed: signed}))
+		testutil.Must(rule(ctx, core.RevocationRequest{Sealed: signed}))
 		nw.advance(time.Second)
 		stolen.expectRefusedBy("evicted by the founder key", root, child)
 		stopAll(nodes)
@@ -211,7 +211,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(root.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Admin().Rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 

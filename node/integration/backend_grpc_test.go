@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -22,7 +22,7 @@ import (
 // none of them, and a healthy one gets them all.
 func TestCallsWaitForTheFirstCheck(t *testing.T) {
 	slowChecks := grpc.UnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		chans.Sleep(ctx, 500*time.Millisecond)
+		base.Sleep(ctx, 500*time.Millisecond)
 		return handle(ctx, request)
 	})
 	for state, want := range map[grpc_health_v1.HealthCheckResponse_ServingStatus]codes.Code{serving: codes.OK, notServing: codes.Unavailable} {

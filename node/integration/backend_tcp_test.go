@@ -14,8 +14,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -54,14 +54,14 @@ func (r *replica) configure(tn *testNode) {
 	dialing(address, func(ctx context.Context, _ func() (net.Conn, error)) (net.Conn, error) { return r.connect(ctx) })(tn)
 }
 
-func (r *replica) table(addresses []netip.AddrPort) (listening.State, netip.AddrPort) {
+func (r *replica) table(addresses []netip.AddrPort) (sockets.Presence, netip.AddrPort) {
 	switch {
 	case r.at == sameHost && !r.down.Load() && !r.hidden.Load():
-		return listening.Present, addresses[0]
+		return sockets.Present, addresses[0]
 	case r.at == sameHost, r.at == throughNAT:
-		return listening.Absent, netip.AddrPort{}
+		return sockets.Absent, netip.AddrPort{}
 	}
-	return listening.Unknown, netip.AddrPort{}
+	return sockets.PresenceUnknown, netip.AddrPort{}
 }
 
 func (r *replica) connect(ctx context.Context) (net.Conn, error) {

@@ -14,8 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -181,7 +181,7 @@ func TestBackupHasPendingChanges(t *testing.T) {
 		testutil.NoError(t, dir.Close())
 		for _, member := range members {
 			id, name := member.ID(), member.status().GetName()
-			hasName := slices.ContainsFunc(admitted.Records, func(r admissions.Record) bool {
+			hasName := slices.ContainsFunc(admitted.Records, func(r records.Admission) bool {
 				return r.Chain.Subject().ID() == id && r.Name == name
 			})
 			hasAddress := slices.ContainsFunc(saved.Reserve, func(a gossip.Address) bool { return a.ID == id })

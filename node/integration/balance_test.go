@@ -14,7 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -33,7 +33,7 @@ func (w *worker) handle(_ any, s grpc.ServerStream) error {
 		return status.Error(codes.Internal, "broken")
 	}
 	w.busy <- struct{}{}
-	chans.Sleep(s.Context(), 50*time.Millisecond) // virtual
+	base.Sleep(s.Context(), 50*time.Millisecond) // virtual
 	<-w.busy
 	if method, _ := grpc.Method(s.Context()); method != say {
 		_ = s.SendMsg(text("first"))
@@ -177,7 +177,7 @@ func TestTunnelsAreBalanced(t *testing.T) {
 				_ = conn.Close()
 			}
 			open <- conn
-			chans.Sleep(ws.t.Context(), 20*time.Millisecond) // virtual
+			base.Sleep(ws.t.Context(), 20*time.Millisecond) // virtual
 		}
 		if shares := ws.load(40, 1, dial); shares[0] < 45 || shares[1] < 45 { // 40 dials at once
 			t.Errorf("a new pool has the shares %v, want at least 45%% for each near replica", shares)

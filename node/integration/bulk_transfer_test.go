@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -46,8 +46,8 @@ func (tn *testNode) loadLarge(n int) {
 }
 
 // replication returns a snapshot in which only the replication fields are set.
-func (tn *testNode) replication() report.Picture {
-	p := report.Picture{Now: time.Now()}
+func (tn *testNode) replication() core.Picture {
+	p := core.Picture{Now: time.Now()}
 	tn.parts.Replicator.Describe(&p)
 	return p
 }

@@ -18,8 +18,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -153,7 +153,7 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 			return ctx, status.Error(codes.PermissionDenied, "no")
 		})
 		runApplication(t, mode, &backend{options: []grpc.ServerOption{deny}}, func(p *proxyFixture) {
-			method := map[string]string{"call": say, config.BalanceConnection: callstats.Other}[mode]
+			method := map[string]string{"call": say, config.BalanceConnection: inflight.OtherMethods}[mode]
 			for i := range 10 {
 				if p.own.adminSnapshot().Forwards[0].MostlyErrors {
 					t.Errorf("the forward has a verdict after only %d calls", i)
@@ -167,7 +167,7 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 			}
 			for _, tn := range []*testNode{p.own, p.far} {
 				picture := tn.adminSnapshot()
-				want := []report.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
+				want := []core.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
 				if got := picture.ServiceStats[0].Methods; !slices.Equal(got, want) {
 					t.Errorf("%s: got the methods %+v, want %+v", tn.name, got, want)
 				}
@@ -202,8 +202,8 @@ func TestUnknownMethodsGetNoName(t *testing.T) {
 		callUnknown(time.Second)
 		for _, tn := range []*testNode{p.own, p.far} {
 			methods := tn.adminSnapshot().ServiceStats[0].Methods
-			named := slices.DeleteFunc(methods, func(m report.MethodCalls) bool { return m.Method == callstats.Other })
-			if want := []report.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
+			named := slices.DeleteFunc(methods, func(m core.MethodCalls) bool { return m.Method == inflight.OtherMethods })
+			if want := []core.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
 				t.Errorf("%s: got the named methods %+v, want %+v", tn.name, named, want)
 			}
 		}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -60,8 +60,8 @@ func (tn *testNode) serveAdmin() (client adminpb.AdminClient, stop func()) {
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	ring := eventlog.NewRing()
-	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
+	ring := core.NewEventRing()
+	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithContextDialer(tn.host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))

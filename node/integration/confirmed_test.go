@@ -9,11 +9,11 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -43,7 +43,7 @@ func (tn *testNode) grantsWeb(c pki.Chain) (granted bool) {
 
 // retire evicts a member and keeps its descendants.
 func (o operatorAt) retire(id pki.ID) error {
-	_, err := o.rule(o.nw.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+	_, err := o.rule(o.nw.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
 	return err
 }
 
@@ -83,7 +83,7 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 					operator.founder = root.founderKey()
 				}
 				rule := func(req gossip.RuleRequest) error {
-					_, err := operator.rule(nw.t.Context(), report.RuleRequest{RuleRequest: req})
+					_, err := operator.rule(nw.t.Context(), core.RevocationRequest{RuleRequest: req})
 					return err
 				}
 				setRoles := func(req access.RoleRequest) error {
@@ -335,7 +335,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 					})
 				}
 
-				plan := testutil.Must(root.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{
+				plan := testutil.Must(root.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{
 					RuleRequest: gossip.RuleRequest{Peer: signerID, KeepOthers: true},
 				}))
 				nw.settle()
@@ -366,7 +366,7 @@ func TestRetirementBeyondTheView(t *testing.T) {
 		demoted := nw.joinClient(101, running).parts.Self.Member().Chain()
 		kept := nw.joinClient(102, lost).parts.Self.Member().Chain()
 		testutil.NoError(t, root.parts.Loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
-			m.RecordAdmissions(now, []admissions.Record{{Chain: kept}}) // a retirement that keeps nothing needs no server
+			m.RecordAdmissions(now, []records.Admission{{Chain: kept}}) // a retirement that keeps nothing needs no server
 		}))
 		nw.settle()
 

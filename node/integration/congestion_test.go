@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/memnet"
@@ -58,7 +58,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 					time.Sleep(50 * time.Millisecond)
 				}
 				for tn, peer := range map[*testNode]*testNode{client: server, server: client} {
-					lost := slices.ContainsFunc(tn.parts.Events.Ring.Since(time.Hour, time.Now()), func(e eventlog.Event) bool {
+					lost := slices.ContainsFunc(tn.parts.Events.Ring.Since(time.Hour, time.Now()), func(e core.LoggedEvent) bool {
 						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
 					})
 					if c.blip {

@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
-	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -311,7 +311,7 @@ func TestFailedAttemptIsRepeated(t *testing.T) {
 			t.Errorf("got %d direct dials just after a failure, want 0", d.dials.Load())
 		}
 		d.blocked.Store(false)
-		for range relaying.DirectEvery / (10 * time.Second) {
+		for range network.DirectEvery / (10 * time.Second) {
 			testutil.NoError(d.t, callEcho(d.laptop.dialPeer(d.db.name), 10*time.Second))
 		}
 		d.expectPath(d.laptop, "")

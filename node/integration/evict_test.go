@@ -14,12 +14,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -172,7 +172,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		}
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
-		byPrefix := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
+		byPrefix := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
 		if _, err := f.parts.Admin().Rule(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{stolen, n1, n2, n3}, 3)
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
-		req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
+		req := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
 		planned, err := n1.parts.Admin().Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
@@ -207,7 +207,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n1.parts.Admin().Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Admin().Rule(context.Background(), core.RevocationRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -286,7 +286,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			token := n1.newToken(node.NominateRequest{})
 			nw.settle()
 			if _, err := founder.parts.Admin().Rule(context.Background(),
-				report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
+				core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
 			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
@@ -373,12 +373,12 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 	if err := errors.Join(err, d.Close()); err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	return slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == id })
+	return slices.ContainsFunc(list, func(s records.SignedRevocation) bool { return s.Node == id })
 }
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := tn.parts.Admin().Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Admin().Rule(context.Background(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
@@ -350,7 +350,7 @@ func TestForwardWhileTheNodeStarts(t *testing.T) {
 				_, err := ask(p.t.Context(), conn, say, "hello")
 				result <- err
 			}()
-			chans.Sleep(p.t.Context(), time.Second) // virtual
+			base.Sleep(p.t.Context(), time.Second) // virtual
 		})
 		p.own.stop()
 		p.own.cfg.Forwards[0].Address = address

@@ -12,9 +12,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -41,7 +41,7 @@ func (tn *testNode) severities(kind gossip.Kind) (all string) {
 
 // hasNomination reports whether the node knows the token's nomination.
 func (tn *testNode) hasNomination(token pki.Token) bool {
-	return slices.ContainsFunc(tn.gossipSnapshot().Nominations, func(n tokens.Sealed) bool { return n.TokenID() == token.ID() })
+	return slices.ContainsFunc(tn.gossipSnapshot().Nominations, func(n records.SignedNomination) bool { return n.TokenID() == token.ID() })
 }
 
 // A member's disk fills up, and it stays a member. It refuses, with the cause, every request that must be saved before

@@ -10,7 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -41,7 +41,7 @@ func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 }
 
 // rule plans and applies an eviction or a vouch, and returns the plan.
-func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
+func (o operatorAt) rule(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
 	req.Founder = o.founder != nil
 	plan, err := o.parts.Admin().Rule(ctx, req)
 	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
@@ -52,11 +52,11 @@ func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ru
 }
 
 // changeRoles plans and applies a change of roles, and returns the plan.
-func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
+func (o operatorAt) changeRoles(req access.RoleRequest) (core.RevocationResult, error) {
 	req.Founder = o.founder != nil
-	plan, err := o.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
+	plan, err := o.parts.Admin().ChangeRoles(context.Background(), core.RolesRequest{RoleRequest: req})
 	if err == nil && req.Founder {
-		_, err = o.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+		_, err = o.parts.Admin().ChangeRoles(context.Background(), core.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
 	}
 	return plan, err
 }
@@ -111,14 +111,14 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				ops.fillTables(smallTable)
 
 				evict := func(tn *testNode) error {
-					_, err := root.rule(nw.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
+					_, err := root.rule(nw.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
 					return err
 				}
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
-				if _, err := root.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+				if _, err := root.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -156,8 +156,8 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), node.NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), node.NominateRequest{Standing: true})
-		_, errs[2] = tn.parts.Admin().Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
-		_, errs[3] = tn.parts.Admin().ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
+		_, errs[2] = tn.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{Sealed: operator.signRulings(record)})
+		_, errs[3] = tn.parts.Admin().ChangeRoles(nw.t.Context(), core.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)

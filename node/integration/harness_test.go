@@ -27,17 +27,16 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/network"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/memnet"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -90,7 +89,7 @@ func runNetwork(t *testing.T, oneWay time.Duration, f func(nw *testNetwork)) {
 }
 
 // systemHosts reads the machine's interfaces once, instead of at every check of every node.
-var systemHosts = sync.OnceValue(dialer.SystemHosts())
+var systemHosts = sync.OnceValue(network.SystemHosts())
 
 // newNode returns a node named n<i> with an empty data directory. Node 0 has the IP address 10.0.0.1, node 1 has
 // 10.0.0.2, and so on. newNode does not start the node.
@@ -521,7 +520,7 @@ func (nw *testNetwork) waitForSamples(limit time.Duration, nodes []*testNode, wa
 }
 
 // adminSnapshot returns the state that the node reports to the admin API.
-func (tn *testNode) adminSnapshot() report.Picture {
+func (tn *testNode) adminSnapshot() core.Picture {
 	tn.nw.t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil {
@@ -608,7 +607,7 @@ func (tn *testNode) nomination(id pki.TokenID) pki.Nomination {
 
 // hasRevocation reports whether the running node has a revocation record for id.
 func (tn *testNode) hasRevocation(id pki.ID) bool {
-	return slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(s rulings.Sealed) bool { return s.Node == id })
+	return slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(s records.SignedRevocation) bool { return s.Node == id })
 }
 
 // eventDetails returns the details of the node's events of one kind from the last 24 hours.
@@ -645,7 +644,7 @@ func (tn *testNode) founderKey() *pki.Identity {
 }
 
 // savedClaims returns the token claims recorded in the data directory.
-func (tn *testNode) savedClaims() []tokens.ClaimRecord {
+func (tn *testNode) savedClaims() []records.ClaimRecord {
 	tn.nw.t.Helper()
 	saved, err := tn.parts.Dir.Load()
 	if err != nil {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -397,7 +397,7 @@ func TestHoldAppliesToMemberAddresses(t *testing.T) {
 		n.caller.reload(n.caller.cfg)
 		n.settle()
 
-		address := memberaddr.Of(n.provider.ID()).String() + ":7"
+		address := sockets.MemberAddress(n.provider.ID()).String() + ":7"
 		dial := func(ctx context.Context) (net.Conn, error) { return n.net.Host("127.0.0.1").Dial(ctx, address) }
 		held := []*session{n.open("member address", dial, time.Second)}
 		n.cut(3*time.Minute, n.caller)

@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -105,17 +105,17 @@ func TestInspectionNeedsTheRole(t *testing.T) {
 				}
 			}
 		}
-		if denials := target.eventDetails(gossip.KindDenied); len(denials) != 12 || !strings.Contains(denials[0], inspection.Role) {
+		if denials := target.eventDetails(gossip.KindDenied); len(denials) != 12 || !strings.Contains(denials[0], queries.InspectRole) {
 			t.Errorf("got the denials %q, want 12 that name the role", denials)
 		}
 
 		// The command replaces the member's roles, so it must repeat them.
-		want := "g2g roles set " + client.ID().String() + " g2g inspect " + inspection.Role
+		want := "g2g roles set " + client.ID().String() + " g2g inspect " + queries.InspectRole
 		if got := testutil.Must(client.parts.Inspection.Target(t.Context(), target.name)).RolesCommand; got != want {
 			t.Errorf("got the command %q, want %q", got, want)
 		}
 
-		founder.assignRoles(client.ID(), inspection.Role)
+		founder.assignRoles(client.ID(), queries.InspectRole)
 		nw.settle()
 		client.expectShow(target, codes.OK)
 		founder.expectShow(target, codes.PermissionDenied)
@@ -136,7 +136,7 @@ func TestInspectionWorksAtOnceAfterAGrant(t *testing.T) {
 			nodes[0].expectShow(tn, codes.PermissionDenied) // opens the connection
 		}
 
-		grant := node.Grant{Peer: nodes[0].ID(), Roles: roleSet(inspection.Role)}
+		grant := node.Grant{Peer: nodes[0].ID(), Roles: roleSet(queries.InspectRole)}
 		testutil.NoError(nw.t, nodes[0].SetRoles(context.Background(), grant))
 		for _, tn := range nodes[1:] {
 			go nodes[0].expectShow(tn, codes.OK)
@@ -151,7 +151,7 @@ func TestInspectionEndsWithTheRole(t *testing.T) {
 		nodes := nw.startServers(3)
 		founder, inspector, target := nodes[0], nodes[1], nodes[2]
 		target.serveInspectors()
-		founder.assignRoles(inspector.ID(), inspection.Role)
+		founder.assignRoles(inspector.ID(), queries.InspectRole)
 
 		// Show never returns here, so the stream carries only keepalives.
 		events := target.parts.Inspection.Answer
@@ -174,7 +174,7 @@ func TestInspectionEndsWithTheRole(t *testing.T) {
 			nw.t.Errorf("%d events arrived after the role was removed", got-before)
 		}
 
-		founder.assignRoles(inspector.ID(), inspection.Role)
+		founder.assignRoles(inspector.ID(), queries.InspectRole)
 		_, ended = inspector.follow(target.name)
 		founder.evictAndWait(inspector, target)
 		select {
@@ -190,7 +190,7 @@ func TestInspectionWaitsForMissedGrants(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)
 		founder, inspector, target := nodes[0], nodes[1], nodes[2]
-		founder.assignRoles(inspector.ID(), inspection.Role)
+		founder.assignRoles(inspector.ID(), queries.InspectRole)
 		nw.settle()
 
 		target.stop()
@@ -214,7 +214,7 @@ func TestStalledInspectorIsBounded(t *testing.T) {
 		t, nodes := nw.t, nw.startServers(4)
 		target := nodes[3]
 		for _, tn := range nodes[:3] {
-			nodes[0].assignRoles(tn.ID(), inspection.Role)
+			nodes[0].assignRoles(tn.ID(), queries.InspectRole)
 		}
 
 		var open, produced atomic.Int64
@@ -281,7 +281,7 @@ func TestStalledInspectorIsBounded(t *testing.T) {
 func TestInspectionThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 2, 2, func(n *natNetwork) {
 		inspector, target := n.edges[0], n.edges[1]
-		n.public[0].assignRoles(inspector.ID(), inspection.Role)
+		n.public[0].assignRoles(inspector.ID(), queries.InspectRole)
 		want := bytes.Repeat([]byte("0123456789abcdef"), admin.MaxMessage/16)
 		target.parts.Inspection.Answer = func(_ context.Context, _ string, _ []byte, send func([]byte) error) error {
 			return errors.Join(send(want), send(nil))
@@ -303,7 +303,7 @@ func TestInspectionThroughARelay(t *testing.T) {
 func TestInspectionLeavesAStoppingRelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 3, 2, func(n *natNetwork) {
 		inspector, target := n.edges[0], n.edges[1]
-		n.public[0].assignRoles(inspector.ID(), inspection.Role)
+		n.public[0].assignRoles(inspector.ID(), queries.InspectRole)
 		target.serveInspectors()
 		n.advance(3 * time.Minute) // the connections that the grant needed close
 		_, ended := inspector.follow(target.name)
@@ -334,7 +334,7 @@ func TestInspectionAcrossARestart(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		inspector, target := nodes[0], nodes[1]
-		inspector.assignRoles(inspector.ID(), inspection.Role)
+		inspector.assignRoles(inspector.ID(), queries.InspectRole)
 		target.cfg.Gossip.Listen = target.Info().Gossip
 		target.serveInspectors()
 

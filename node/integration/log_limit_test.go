@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -23,7 +23,7 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		const suppressed = 20
-		for range eventlog.Burst + suppressed {
+		for range core.EventBurst + suppressed {
 			expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 			nw.advance(time.Second / 4)
 		}
@@ -33,12 +33,12 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 			founder.newToken(node.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
 
 		// The next guess that is listed carries the count of the suppressed ones.
-		nw.advance(eventlog.Spacing)
+		nw.advance(core.EventSpacing)
 		expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 		events := founder.eventDetails(gossip.KindRefused)
-		if n := len(events); n != eventlog.Burst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
+		if n := len(events); n != core.EventBurst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
 			t.Errorf("got %d refusal events that end with %q, want %d that end with the real token's and a summary",
-				n, events[max(0, n-2):], eventlog.Burst+2)
+				n, events[max(0, n-2):], core.EventBurst+2)
 		}
 		stopAll([]*testNode{founder})
 	})

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/nodetest/memnet"
 )
 
@@ -52,7 +52,7 @@ func (l *lossyLinks) attach(tn *testNode) {
 			return dial(ctx, address)
 		}
 		dropped := new(atomic.Bool)
-		if !chans.Sleep(ctx, l.stream(host, peer, synTimeout, dropped)()) {
+		if !base.Sleep(ctx, l.stream(host, peer, synTimeout, dropped)()) {
 			return nil, ctx.Err()
 		}
 		conn, err := dial(ctx, address)

@@ -5,14 +5,14 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/testhook"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
 )
 
 func TestMain(m *testing.M) {
 	store.SkipSync()
-	testhook.SmallViews = true
+	view.SmallViews = true
 	testenv.TuneHeap(400)
 	m.Run()
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -119,7 +119,7 @@ func TestOneWitnessRevealsACollision(t *testing.T) {
 		for range servers {
 			c.join()
 		}
-		record := admissions.Record{Chain: c.founder.admissionOf(shared).Chain, Seen: 1}
+		record := records.Admission{Chain: c.founder.admissionOf(shared).Chain, Seen: 1}
 		c.joinHolder(withSeed(twinSeed))
 		caller := c.join()
 		c.settle()
@@ -133,7 +133,7 @@ func TestOneWitnessRevealsACollision(t *testing.T) {
 		})
 		witness := c.nodes[2+max(i, 0)]
 		testutil.NoError(c.t, witness.parts.Loop.Do(c.t.Context(), func(now time.Time, m *gossip.Machine) {
-			m.RecordAdmissions(now, []admissions.Record{record})
+			m.RecordAdmissions(now, []records.Admission{record})
 		}))
 
 		calling(caller)
@@ -143,7 +143,7 @@ func TestOneWitnessRevealsACollision(t *testing.T) {
 }
 
 // admissionOf returns a node's record of a member's admission.
-func (tn *testNode) admissionOf(id pki.ID) (record admissions.Record) {
+func (tn *testNode) admissionOf(id pki.ID) (record records.Admission) {
 	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(now time.Time, m *gossip.Machine) {
 		record = m.Namesakes(now, id.String())[0]
 	}))

@@ -22,9 +22,9 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/memnet"
 	"github.com/g2g-net/g2g/node/store"
@@ -170,7 +170,7 @@ func (c *cluster) joinHolder(changes ...func(*testNode)) *testNode {
 
 // dialAddress connects a program on a node's host to the address of a member.
 func (c *cluster) dialAddress(from *testNode, to pki.ID) (net.Conn, error) {
-	return c.loopbacks[from].Host("127.0.0.1").Dial(c.t.Context(), netip.AddrPortFrom(memberaddr.Of(to), clusterPort).String())
+	return c.loopbacks[from].Host("127.0.0.1").Dial(c.t.Context(), netip.AddrPortFrom(sockets.MemberAddress(to), clusterPort).String())
 }
 
 // askName returns the name of the node whose server is at the other end of conn.
@@ -481,7 +481,7 @@ func TestChecksNameEachFailingMember(t *testing.T) {
 		c.joinWith(c.founder.roleToken(clusterRole, time.Hour)).stop() // a pod that has been replaced
 
 		caller := c.join()
-		squatter := testutil.Must(caller.bind(netip.AddrPortFrom(memberaddr.Of(blocked.ID()), clusterPort).String()))
+		squatter := testutil.Must(caller.bind(netip.AddrPortFrom(sockets.MemberAddress(blocked.ID()), clusterPort).String()))
 		calling(caller)
 		caller.reload(caller.cfg)
 		c.awaitReach(reachableWithin, caller, working)
@@ -530,7 +530,7 @@ func TestForwardListensForALimitedNumberOfMembers(t *testing.T) {
 	runCluster(t, func(c *cluster) {
 		var absent []pki.ID
 		entries := []string{"role:" + clusterRole}
-		for i := range memberaddr.MaxListeners - 1 {
+		for i := range sockets.MaxMemberListeners - 1 {
 			absent = append(absent, testutil.Identity(fmt.Sprint(i)).ID())
 			entries = append(entries, absent[i].String())
 		}
@@ -548,8 +548,8 @@ func TestForwardListensForALimitedNumberOfMembers(t *testing.T) {
 				_ = conn.Close()
 			}
 		}
-		if listening != memberaddr.MaxListeners {
-			c.t.Errorf("got %d listeners, want %d", listening, memberaddr.MaxListeners)
+		if listening != sockets.MaxMemberListeners {
+			c.t.Errorf("got %d listeners, want %d", listening, sockets.MaxMemberListeners)
 		}
 	})
 }

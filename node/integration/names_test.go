@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -66,7 +66,7 @@ func TestStoppedMemberKeepsItsName(t *testing.T) {
 		impostor.expectAmbiguous("on the namesake itself", absent)
 
 		nw.waitFor(time.Hour, "db is forgotten and has left the view", func() (gone bool) {
-			testutil.NoError(nw.t, driver.Try(nw.t.Context(), caller.parts.Loop.Do, func(now time.Time, m *gossip.Machine) error {
+			testutil.NoError(nw.t, core.Try(nw.t.Context(), caller.parts.Loop.Do, func(now time.Time, m *gossip.Machine) error {
 				gone = m.Held(id) == nil
 				_, err := m.Forget(now, id, caller.ID(), pki.Server)
 				return err

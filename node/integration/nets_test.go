@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -108,7 +108,7 @@ func (b forwardedListener) Close() error {
 }
 
 // peerNamed returns the peer with the given name from a snapshot, or the zero Peer if there is none.
-func peerNamed(p report.Picture, name string) gossip.Peer {
+func peerNamed(p core.Picture, name string) gossip.Peer {
 	for _, peer := range p.Gossip.Peers {
 		if peer.Name == name {
 			return peer

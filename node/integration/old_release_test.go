@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -98,16 +98,16 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 		old := nw.admittedAttacker("10.9.0.1", root, pki.Server)
 		expectErrorContains(t, old.joinWith(root, old.contact(asOldRelease)), upgradeAdvice)
 
-		namesOld := func(ruled report.Ruled) bool {
+		namesOld := func(ruled core.RevocationResult) bool {
 			return strings.Contains(strings.Join(ruled.Warnings, "\n"), "may not enforce the change: old;")
 		}
 		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
-		if !namesOld(testutil.Must(root.parts.Admin().ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: change}))) {
+		if !namesOld(testutil.Must(root.parts.Admin().ChangeRoles(context.Background(), core.RolesRequest{RoleRequest: change}))) {
 			t.Error("a change of roles does not warn of the old member")
 		}
 
 		warns := func(target pki.ID) bool {
-			req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target}}
+			req := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: target}}
 			return namesOld(testutil.Must(root.parts.Evictor.Rule(context.Background(), req)))
 		}
 		if !warns(nodes[1].ID()) {

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
@@ -64,7 +64,7 @@ func TestOrderPublicationIsRateLimited(t *testing.T) {
 		observer.start()
 		var published []time.Time
 		replaced := observer.parts.Self.OrderReplaced()
-		startNext := time.NewTicker(membership.OrderSpacing / 4)
+		startNext := time.NewTicker(core.OrderSpacing / 4)
 		done := time.After(5 * time.Second)
 		defer startNext.Stop()
 		for more := true; more; {
@@ -82,8 +82,8 @@ func TestOrderPublicationIsRateLimited(t *testing.T) {
 			}
 		}
 		for i := 1; i < len(published); i++ {
-			if apart := published[i].Sub(published[i-1]); apart < membership.OrderSpacing {
-				t.Errorf("two orders are %s apart, want at least %s", apart, membership.OrderSpacing)
+			if apart := published[i].Sub(published[i-1]); apart < core.OrderSpacing {
+				t.Errorf("two orders are %s apart, want at least %s", apart, core.OrderSpacing)
 			}
 		}
 		if len(published) < 2 || len(observer.Order()) != len(nodes)-1 {

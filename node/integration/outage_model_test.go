@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -32,7 +32,7 @@ type workload struct {
 // run starts the workload in the background, until ctx ends. A session that is cut is opened again.
 func (w *workload) run(ctx context.Context, running *sync.WaitGroup, dial dialFunc, call func() error) {
 	everySecond := func(failures *atomic.Int64, attempt func() error) {
-		for chans.Sleep(ctx, time.Second) {
+		for base.Sleep(ctx, time.Second) {
 			running.Go(func() {
 				if attempt() != nil {
 					failures.Add(1)
@@ -43,7 +43,7 @@ func (w *workload) run(ctx context.Context, running *sync.WaitGroup, dial dialFu
 	running.Go(func() { everySecond(&w.connections, func() error { return echoOnce(dial, callDeadline) }) })
 	running.Go(func() { everySecond(&w.calls, call) })
 	running.Go(func() {
-		for chans.Sleep(ctx, time.Second) {
+		for base.Sleep(ctx, time.Second) {
 			if conn, err := dial(ctx); err == nil && holdSession(ctx, conn) {
 				w.cuts.Add(1)
 			}
@@ -55,7 +55,7 @@ func (w *workload) run(ctx context.Context, running *sync.WaitGroup, dial dialFu
 func holdSession(ctx context.Context, conn net.Conn) (cut bool) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	for worked := false; chans.Sleep(ctx, time.Second); worked = true {
+	for worked := false; base.Sleep(ctx, time.Second); worked = true {
 		_, _ = conn.Write([]byte{1}) // the read fails too
 		if _, err := conn.Read(make([]byte, 1)); err != nil {
 			return worked && ctx.Err() == nil

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -142,7 +142,7 @@ func TestDialedConnectionFollowsThePeer(t *testing.T) {
 		took := nw.waitFor(10*time.Second, "the peer is called at its new port", func() bool { return callEcho(conn, 0) == nil })
 		t.Logf("called at %s instead of %s after %s", f.Info().Gossip, oldAddress, took)
 		_ = taken.Close()
-		nw.advance(2 * membership.IdleConnection)
+		nw.advance(2 * core.IdleConnection)
 		if err := callEcho(conn, 0); err != nil {
 			t.Errorf("call after the idle timeout: %v", err)
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -81,7 +81,7 @@ func TestProvidersChangeOnlyWithTheirEntries(t *testing.T) {
 		testutil.Must(other.Rotate(nw.t.Context(), true))
 		nw.advance(2 * time.Hour)
 		after := root.providers("test.Echo", "*")
-		if chans.Closed(before.Changed) || after.Changed != before.Changed || &after.Peers[0] != &before.Peers[0] {
+		if base.IsClosed(before.Changed) || after.Changed != before.Changed || &after.Peers[0] != &before.Peers[0] {
 			nw.t.Errorf("the list has changed from %+v to %+v, want the same cached one", before, after)
 		}
 		stopAll([]*testNode{bystander, other, root})
@@ -96,7 +96,7 @@ func TestProvidersEndWithTheMembership(t *testing.T) {
 		nw.advance(10 * time.Second)
 		own := evicted.providers("other.Service", "*")
 		root.evictAndWait(evicted, root)
-		nw.waitFor(time.Minute, "the evicted node's list ends", func() bool { return chans.Closed(own.Changed) })
+		nw.waitFor(time.Minute, "the evicted node's list ends", func() bool { return base.IsClosed(own.Changed) })
 		if _, err := evicted.Providers(t.Context(), "other.Service", node.Allow("*")); !errors.Is(err, node.ErrRefused) {
 			t.Errorf("on an evicted node: got %v, want ErrRefused", err)
 		}
@@ -105,7 +105,7 @@ func TestProvidersEndWithTheMembership(t *testing.T) {
 		expectProviders(t, "after the eviction", last, root)
 		stopAll([]*testNode{evicted, root})
 		synctest.Wait()
-		if !chans.Closed(last.Changed) {
+		if !base.IsClosed(last.Changed) {
 			t.Error("the list of a stopped node has not ended")
 		}
 	})
@@ -124,8 +124,8 @@ func TestListsOfAStoppingNodeAreNotComplete(t *testing.T) {
 		before := stopping.providers("test.Echo", "*")
 		stopping.cancel()
 		nw.advance(time.Second)
-		if !before.Complete || !chans.Closed(before.Changed) {
-			nw.t.Errorf("the earlier list: Complete is %t, and Changed is closed: %t; want both", before.Complete, chans.Closed(before.Changed))
+		if !before.Complete || !base.IsClosed(before.Changed) {
+			nw.t.Errorf("the earlier list: Complete is %t, and Changed is closed: %t; want both", before.Complete, base.IsClosed(before.Changed))
 		}
 		_, membersComplete, err := stopping.Members(nw.t.Context())
 		if err != nil || membersComplete || stopping.providers("test.Echo", "*").Complete {

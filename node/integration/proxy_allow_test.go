@@ -16,8 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -48,7 +47,7 @@ func (tn *testNode) allow(members ...*testNode) {
 }
 
 // serviceStats returns the statistics of the node's only service.
-func (tn *testNode) serviceStats() report.ServiceStats {
+func (tn *testNode) serviceStats() core.ServiceStats {
 	tn.nw.t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil || len(p.ServiceStats) != 1 {
@@ -84,8 +83,8 @@ func TestRouteAllowsOnlyItsList(t *testing.T) {
 		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != before {
 			t.Errorf("got stats %+v and %d more backend calls, want 102 denials and no calls", stats, len(p.backend.all())-before)
 		}
-		if events := len(p.far.eventDetails(gossip.KindDenied)); events != eventlog.Burst {
-			t.Errorf("got %d denial events, want %d", events, eventlog.Burst)
+		if events := len(p.far.eventDetails(gossip.KindDenied)); events != core.EventBurst {
+			t.Errorf("got %d denial events, want %d", events, core.EventBurst)
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -201,10 +201,10 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 		})
 		stream := nw.chat(caller.dialPeer("n0"))
 		nw.expectCode("at first", stream.ping(), codes.OK)
-		nw.advance(2 * membership.SilentCaller)
+		nw.advance(2 * core.SilentCaller)
 		nw.expectCode("an idle stream", stream.ping(), codes.OK)
 		dropping.Store(true)
-		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return provider.parts.Services.Calls.Running(inflight.Server) == 0 })
+		nw.waitFor(2*core.SilentCaller, "the provider ends the stream", func() bool { return provider.parts.Services.Calls.Running(inflight.Server) == 0 })
 		stopAll([]*testNode{provider, caller})
 		b.close()
 	})

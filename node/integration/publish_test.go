@@ -14,7 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -168,11 +168,11 @@ func TestApplicationPublishes(t *testing.T) {
 				return err
 			},
 		} {
-			if err := refused(); !errors.Is(err, nodeerr.ErrInvalid) {
+			if err := refused(); !errors.Is(err, core.ErrInvalid) {
 				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
-		if _, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
+		if _, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, core.ErrInvalid) {
 			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
 	})

@@ -9,7 +9,6 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 )
 
 // If the event loop is too slow to list the matching members, a query still returns its answers within its budget.
@@ -18,9 +17,9 @@ func TestQueryDoesNotWaitForALateListing(t *testing.T) {
 		nodes := nw.startServers(1)
 		defer stopAll(nodes)
 		// This cache serves one snapshot, and then waits for an event loop that never gets to it.
-		var cache *overlay.Cache
+		var cache *lookup.ViewCache
 		served := false
-		cache = overlay.NewCache(func(ctx context.Context, f func(time.Time, *gossip.Machine)) error {
+		cache = lookup.NewViewCache(func(ctx context.Context, f func(time.Time, *gossip.Machine)) error {
 			if served {
 				<-ctx.Done()
 				return ctx.Err()

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -152,7 +152,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(root.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Admin().Rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.
@@ -191,7 +191,7 @@ func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 
 		// The root receives the forged chain and a false former name, as if a peer had reported them.
 		testutil.NoError(t, root.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
-			m.RecordAdmissions(now, []admissions.Record{{Chain: forged}, {Chain: victim.parts.Self.Member().Chain(), Former: []string{"fake"}}})
+			m.RecordAdmissions(now, []records.Admission{{Chain: forged}, {Chain: victim.parts.Self.Member().Chain(), Former: []string{"fake"}}})
 		}))
 		testutil.NoError(t, rogue.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
 		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.parts.Self.Trust().Rulings.Names(victim.ID()) })

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // relayedBytes returns how much the public nodes have relayed for other callers.
@@ -63,7 +63,7 @@ func TestRelayLeavesAndTakesADetour(t *testing.T) {
 			tn.cfg.Relay.Use = []string{first.name}
 			dial, slowed := tn.dial, second.Info().Gossip
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if address == slowed && !chans.Sleep(ctx, time.Duration(pickupDelay.Load())) {
+				if address == slowed && !base.Sleep(ctx, time.Duration(pickupDelay.Load())) {
 					return nil, ctx.Err()
 				}
 				return dial(ctx, address)

@@ -18,12 +18,11 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/data/summary"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/relay"
-	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -215,7 +214,7 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 		a.loadSamples(1, 300, 0)
 		n.waitForSamples(time.Minute, []*testNode{pub, a, b}, 300)
 		n.waitFor(time.Minute, "the origin learns through the relay that its samples have replicated", func() bool {
-			return a.gossipSnapshot().DataSync == summary.Same && a.peer(b.ID()).DataSync == summary.Same
+			return a.gossipSnapshot().DataSync == gossip.SyncSame && a.peer(b.ID()).DataSync == gossip.SyncSame
 		})
 		for _, node := range n.all() {
 			if kinds, ready := node.diagnosis(); len(kinds) > 0 || !ready {
@@ -400,7 +399,7 @@ func TestNamedRelays(t *testing.T) {
 
 		// Forward the advertised address to the edge.
 		closePort := runLoadBalancer(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
-		n.waitFor(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
+		n.waitFor(network.DirectEvery+time.Minute, "the caller connects directly", func() bool {
 			return callEcho(caller.dialPeer(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})
 		n.advance(time.Minute)
@@ -673,7 +672,7 @@ func TestOptingOutClosesConnections(t *testing.T) {
 		if len(drainingEnded) > 0 {
 			t.Error("the relay did not wait for the stream")
 		}
-		n.advance(3 * driver.Period)
+		n.advance(3 * core.HookPeriod)
 		if len(drainingEnded) == 0 {
 			t.Error("the relay still carries the stream")
 		}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -184,7 +184,7 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 		rootAddress := root.Info().Gossip
 		web.dial = func(ctx context.Context, to string) (net.Conn, error) {
 			if to == rootAddress {
-				chans.Sleep(ctx, 400*time.Millisecond)
+				base.Sleep(ctx, 400*time.Millisecond)
 			}
 			return dial(ctx, to)
 		}

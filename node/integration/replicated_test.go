@@ -13,7 +13,6 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -142,7 +141,7 @@ func (m *verdictModel) awaitReplicated(origin *testNode) {
 // replicated returns the origin's verdict, and fails the test if it is a false success.
 func (m *verdictModel) replicated(origin *testNode) bool {
 	s := origin.gossipSnapshot()
-	if s.DataSync != summary.Same {
+	if s.DataSync != gossip.SyncSame {
 		return false
 	}
 	for _, peer := range m.nodes {
@@ -194,9 +193,9 @@ func TestOnlyActivePeersAreCompared(t *testing.T) {
 			nw.waitFor(time.Minute, n.name+" reports no divergence", func() bool {
 				s := n.gossipSnapshot()
 				wrong := func(p gossip.Peer) bool {
-					return p.Distance >= 0.0001 || p.Comparable != p.Active || (p.DataSync == summary.Same) != p.Active
+					return p.Distance >= 0.0001 || p.Comparable != p.Active || (p.DataSync == gossip.SyncSame) != p.Active
 				}
-				return s.DataSync == summary.Same && !slices.ContainsFunc(s.Peers, wrong)
+				return s.DataSync == gossip.SyncSame && !slices.ContainsFunc(s.Peers, wrong)
 			})
 		}
 		stopAll(nodes)

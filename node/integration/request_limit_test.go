@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -48,21 +48,21 @@ func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 		}
 
 		// One member floods the node with probes, and the other with claims.
-		for range driver.InboxSize {
+		for range core.InboxSize {
 			ask(pki.ID{1}, receive)
 			ask(pki.ID{2}, decide)
 		}
 		synctest.Wait()
-		if n := busy.Load(); n != 2*(driver.InboxSize-driver.MaxWaiting) {
-			t.Errorf("%d requests of the flood were refused, want %d", n, 2*(driver.InboxSize-driver.MaxWaiting))
+		if n := busy.Load(); n != 2*(core.InboxSize-core.MaxWaiting) {
+			t.Errorf("%d requests of the flood were refused, want %d", n, 2*(core.InboxSize-core.MaxWaiting))
 		}
 		for i := range 20 {
 			ask(pki.ID{3, byte(i)}, receive)
 		}
 		close(hold)
 		synctest.Wait()
-		if n := answered.Load(); n != 2*driver.MaxWaiting+20 {
-			t.Errorf("%d requests were answered, want %d", n, 2*driver.MaxWaiting+20)
+		if n := answered.Load(); n != 2*core.MaxWaiting+20 {
+			t.Errorf("%d requests were answered, want %d", n, 2*core.MaxWaiting+20)
 		}
 		stopAll([]*testNode{f})
 	})

@@ -16,7 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -141,7 +141,7 @@ func (t *talker) say() {
 func (t *talker) chatter(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
-		for chans.Sleep(ctx, 300*time.Millisecond) {
+		for base.Sleep(ctx, 300*time.Millisecond) {
 			t.say()
 		}
 	}()

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/restart"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -20,7 +20,7 @@ type readyProgram struct {
 	restart.Program
 }
 
-func (readyProgram) Inherited() []handover.Item { return nil }
+func (readyProgram) Inherited() []sockets.HandoverItem { return nil }
 
 func (readyProgram) CheckRestart(context.Context) (id, path string, err error) {
 	return "id", "g2g", nil
@@ -28,7 +28,7 @@ func (readyProgram) CheckRestart(context.Context) (id, path string, err error) {
 
 func (tn *testNode) restartInPlace() error {
 	_, err := tn.parts.Admin().(interface {
-		Restart() (report.Restart, error)
+		Restart() (core.Restart, error)
 	}).Restart()
 	return err
 }

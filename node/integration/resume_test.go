@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -42,13 +42,13 @@ func withAndWithoutResume(t *testing.T, name string, f func(t *testing.T, config
 	t.Run(name+" unresumable", func(t *testing.T) { f(t, unresumable) })
 }
 
-// sockets holds the connections that a node has opened to other hosts.
-type sockets struct {
+// socketSet holds the connections that a node has opened to other hosts.
+type socketSet struct {
 	mu   sync.Mutex
 	open []net.Conn
 }
 
-func (s *sockets) attach(tn *testNode) {
+func (s *socketSet) attach(tn *testNode) {
 	dial := tn.dial
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
@@ -62,7 +62,7 @@ func (s *sockets) attach(tn *testNode) {
 }
 
 // breakAll closes the connections beneath TLS, which loses the data on its way to the node.
-func (s *sockets) breakAll() {
+func (s *socketSet) breakAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, conn := range s.open {
@@ -93,7 +93,7 @@ func echoAll(dial dialFunc, data []byte, random *rand.Rand) error {
 			if rest = rest[n:]; err != nil {
 				return
 			}
-			chans.Sleep(context.Background(), time.Duration(random.IntN(40))*time.Millisecond)
+			base.Sleep(context.Background(), time.Duration(random.IntN(40))*time.Millisecond)
 		}
 	}()
 	got := make([]byte, len(data))
@@ -122,7 +122,7 @@ func TestSessionsOutliveTheirSockets(t *testing.T) {
 					}
 				})
 				go n.serveEcho(testutil.Must(n.provider.Listen("echo", node.Allow("*"))))
-				own := new(sockets)
+				own := new(socketSet)
 				n.caller = n.addCaller(own.attach)
 				n.converge()
 
@@ -170,9 +170,9 @@ func TestSessionsOutliveTheirSockets(t *testing.T) {
 func TestResumptionDoesNotDelayFailover(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	for name, fail := range map[string]func(n *outageNetwork, own *sockets){
-		"silence": func(n *outageNetwork, _ *sockets) { n.cut(never, n.provider) },
-		"exit": func(n *outageNetwork, own *sockets) {
+	for name, fail := range map[string]func(n *outageNetwork, own *socketSet){
+		"silence": func(n *outageNetwork, _ *socketSet) { n.cut(never, n.provider) },
+		"exit": func(n *outageNetwork, own *socketSet) {
 			own.breakAll()
 			n.provider.offline.Store(true)
 			n.cut(never, n.provider)
@@ -182,7 +182,7 @@ func TestResumptionDoesNotDelayFailover(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				n := newOutageNetwork(nw, 0)
 				defer n.close()
-				own := new(sockets) // a provider behind a relay opens them all, so no verdict says that it has exited
+				own := new(socketSet) // a provider behind a relay opens them all, so no verdict says that it has exited
 				n.provider = n.addProvider(n.behindFounder, own.attach)
 				n.caller = n.addCaller()
 				unresumed := n.addCaller(unresumable)

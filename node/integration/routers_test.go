@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/instance"
 )
 
@@ -146,7 +146,7 @@ func (r *routers) dial(ctx context.Context, from *testNode, address string) (net
 
 // accepted returns the acceptor's end of a connection.
 func (r *routers) accepted(conn net.Conn) net.Conn {
-	chans.Sleep(context.Background(), time.Nanosecond) // virtual time passes only after the dialer has recorded the flow
+	base.Sleep(context.Background(), time.Nanosecond) // virtual time passes only after the dialer has recorded the flow
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -44,7 +44,7 @@ func TestAllMoveAtOnce(t *testing.T) {
 			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, len(nodes)-1)
-		nw.advance(2 * driver.Period) // until the seed address is on disk
+		nw.advance(2 * core.HookPeriod) // until the seed address is on disk
 		stopAll(nodes)
 		nw.advance(72 * time.Hour)
 		others := nodes[1:] // the node that has the seed address configured stays down
@@ -71,7 +71,7 @@ func TestTokenAddressesServeAsSeeds(t *testing.T) {
 		n := nw.joinServer(1, f)
 		nodes := []*testNode{f, n}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		nw.advance(2 * driver.Period)
+		nw.advance(2 * core.HookPeriod)
 		stopAll(nodes)
 		for _, a := range nodes {
 			forgetAddresses(t, a)

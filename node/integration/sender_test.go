@@ -17,7 +17,6 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
@@ -90,7 +89,7 @@ func TestSignedQueries(t *testing.T) {
 			"other ID":      {func(r *engine.Request) { r.ID[1]++ }, "altered"},
 			"other time":    {func(r *engine.Request) { r.Proof[7]++ }, "altered"},
 			"short proof":   {func(r *engine.Request) { r.Proof = r.Proof[:9] }, "altered"},
-			"expired":       {func(r *engine.Request) { *r = ops.signed(r.Name, time.Now().Add(-replay.Life-time.Second)) }, "expired"},
+			"expired":       {func(r *engine.Request) { *r = ops.signed(r.Name, time.Now().Add(-engine.SignedQueryLife-time.Second)) }, "expired"},
 			"other sender":  {func(r *engine.Request) { *r = relay.signed(r.Name, time.Now()) }, "does not accept"},
 		} {
 			r := ops.signed("restart", time.Now())

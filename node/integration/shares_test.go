@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/summary"
+	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -185,7 +185,7 @@ func TestSharesOfFourNodes(t *testing.T) {
 		highest := 0.0
 		for _, n := range f.nodes {
 			s := n.gossipSnapshot()
-			if r := n.replication(); s.DataSync != summary.Different || r.DataOverCapacity || !r.DataReplicated {
+			if r := n.replication(); s.DataSync != gossip.SyncDifferent || r.DataOverCapacity || !r.DataReplicated {
 				t.Errorf("%s has the verdict %q, over_capacity %t and replicated %t; want different, false and true",
 					n.name, s.DataSync, r.DataOverCapacity, r.DataReplicated)
 			}

@@ -12,29 +12,28 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // onDisk is what a crashed node has left in its data directory.
 type onDisk struct {
 	gossip.Saved
-	rulings []rulings.Sealed
+	rulings []records.SignedRevocation
 }
 
 func (d onDisk) nomination(id pki.TokenID) (n pki.Nomination) {
-	if i := slices.IndexFunc(d.Nominations, func(n tokens.Sealed) bool { return n.TokenID() == id }); i >= 0 {
+	if i := slices.IndexFunc(d.Nominations, func(n records.SignedNomination) bool { return n.TokenID() == id }); i >= 0 {
 		n = d.Nominations[i].Nomination
 	}
 	return n
 }
 
 func (d onDisk) evicts(id pki.ID) bool {
-	return slices.ContainsFunc(d.rulings, func(r rulings.Sealed) bool { return r.Node == id })
+	return slices.ContainsFunc(d.rulings, func(r records.SignedRevocation) bool { return r.Node == id })
 }
 
 // A diskSubject is a node whose disk is slow at random.

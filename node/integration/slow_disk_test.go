@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -183,11 +183,11 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 
 		// The slowest write, of five fsyncs, is reported until it leaves the latency window.
 		b.slowDisk(0)
-		nw.advance(driver.LatencyWindow / 2)
+		nw.advance(core.DiskDelayWindow / 2)
 		if d := b.diskDelay(); d != 5*delay {
 			t.Errorf("disk delay %s, want %s", d, 5*delay)
 		}
-		nw.advance(driver.LatencyWindow / 2)
+		nw.advance(core.DiskDelayWindow / 2)
 		if d := b.diskDelay(); d != 0 {
 			t.Errorf("disk delay %s after the disk has recovered", d)
 		}
@@ -253,11 +253,11 @@ func TestHungDisk(t *testing.T) {
 		testutil.NoError(t, f.Broadcast(context.Background(), "old", nil))
 
 		// The queued operations time out, and the one beyond the limit is refused.
-		for i := range driver.MaxUnsaved + 1 {
+		for i := range core.MaxUnsaved + 1 {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 			_, _, err := a.Nominate(ctx, node.NominateRequest{})
 			cancel()
-			if want := map[bool]error{true: context.DeadlineExceeded, false: node.ErrBusy}[i < driver.MaxUnsaved]; !errors.Is(err, want) {
+			if want := map[bool]error{true: context.DeadlineExceeded, false: node.ErrBusy}[i < core.MaxUnsaved]; !errors.Is(err, want) {
 				t.Fatalf("operation %d: got %v, want %v", i, err, want)
 			}
 		}
@@ -274,8 +274,8 @@ func TestHungDisk(t *testing.T) {
 		if got := suspicions(f, a); len(got) > 0 {
 			t.Errorf("peers were suspected because of a hung disk: %q", got)
 		}
-		if err := a.Close(); !errors.Is(err, driver.ErrFlushTimeout) {
-			t.Errorf("Close: got %v, want %v", err, driver.ErrFlushTimeout)
+		if err := a.Close(); !errors.Is(err, core.ErrFlushTimeout) {
+			t.Errorf("Close: got %v, want %v", err, core.ErrFlushTimeout)
 		}
 		if len(f.eventDetails(gossip.KindLeft)) == 0 {
 			t.Error("the peer did not see the graceful leave")

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -15,9 +15,9 @@ import (
 )
 
 // One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running.
-// A restart may add only to its events, which the test fills to eventlog.RingSize beforehand. A new member adds one entry
+// A restart may add only to its events, which the test fills to core.RingSize beforehand. A new member adds one entry
 // to each of several tables that have limits and tests of their own: the view (view.MaxFallen), the address cache
-// (gossip.MaxReserve), the admission records (admissions.Max), the certificates (transport.MaxLeaves) and the tokens.
+// (gossip.MaxReserve), the admission records (records.MaxAdmissions), the certificates (transport.MaxLeaves) and the tokens.
 func TestMemoryUnderChurn(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
@@ -29,7 +29,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 		}
 		defer stopAll(others)
 
-		for i := range eventlog.RingSize {
+		for i := range core.RingSize {
 			first.parts.Events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
 		}
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -86,7 +86,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
 
 		// Evict the token.
-		if _, err := f.parts.Admin().Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
+		if _, err := f.parts.Admin().Rule(context.Background(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
@@ -169,7 +169,7 @@ func TestTokenIsReplaced(t *testing.T) {
 
 		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(f.parts.Admin().Rule(ctx, report.RuleRequest{RuleRequest: evict}))
+		testutil.Must(f.parts.Admin().Rule(ctx, core.RevocationRequest{RuleRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {

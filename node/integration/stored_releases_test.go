@@ -19,12 +19,11 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -269,7 +268,7 @@ func (s *storedNetwork) checkAlone(name string) {
 
 // tokenIDs returns the IDs of the known tokens. The record of a standing token is among the revocation records.
 func tokenIDs(state *gossip.Snapshot) []string {
-	ids := lists.Map(state.Nominations, func(n tokens.Sealed) string { return n.TokenID().String() })
+	ids := lists.Map(state.Nominations, func(n records.SignedNomination) string { return n.TokenID().String() })
 	for _, r := range state.Rulings {
 		if r.Joins != 0 && !slices.Contains(ids, r.Token.String()) {
 			ids = append(ids, r.Token.String())
@@ -280,7 +279,7 @@ func tokenIDs(state *gossip.Snapshot) []string {
 
 // checkAccess compares the member's admissions, evictions and roles with its facts.
 func (s *storedNetwork) checkAccess(tn *testNode, want memberFacts) {
-	evicts := slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(r rulings.Sealed) bool { return r.Out && r.Node.String() == s.facts.Stolen })
+	evicts := slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(r records.SignedRevocation) bool { return r.Out && r.Node.String() == s.facts.Stolen })
 	if s.facts.Stolen != "" && !evicts {
 		s.t.Errorf("%s has lost the eviction of the stolen member", tn.name)
 	}

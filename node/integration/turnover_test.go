@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -452,10 +452,10 @@ func TestLoadNeedsWitnesses(t *testing.T) {
 	})
 }
 
-func seriesBatch(from, n int) func() (report.Batch, error) {
-	var batch report.Batch
+func seriesBatch(from, n int) func() (core.LoadBatch, error) {
+	var batch core.LoadBatch
 	for i := range n {
 		batch.Samples = append(batch.Samples, []float32{float32(from + i)})
 	}
-	return func() (report.Batch, error) { return batch, nil }
+	return func() (core.LoadBatch, error) { return batch, nil }
 }

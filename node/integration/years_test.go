@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -108,10 +108,10 @@ func (a *agingNetwork) replace(i int) {
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
 	rule := a.machines[0].parts.Admin().Rule
-	plan, err := rule(a.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
+	plan, err := rule(a.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
-		var signed report.RuleRequest
+		var signed core.RevocationRequest
 		for _, r := range plan.Rulings {
 			signed.Sealed = append(signed.Sealed, testutil.Must(r.Seal(a.founder, plan.Network)).AppendBinary(nil))
 		}

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 )
 
 // watchEvery is how often Watch polls for a change.
@@ -23,8 +23,8 @@ type healthService struct {
 }
 
 func healthServer(cache *reportCache) http.Handler {
-	s := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
-	s.RegisterService(codec.BySubtype(grpc_health_v1.Health_ServiceDesc), healthService{reportCache: cache})
+	s := grpc.NewServer(grpc.ForceServerCodecV2(grpcx.Codec{}))
+	s.RegisterService(grpcx.BySubtype(grpc_health_v1.Health_ServiceDesc), healthService{reportCache: cache})
 	return s
 }
 

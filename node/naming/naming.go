@@ -1,5 +1,6 @@
 // Package naming decides which member a name, an ID or an ID prefix refers to. Commands and the node both ask it, so that
-// a name means the same everywhere. This package is not meant for programs to import.
+// a name means the same everywhere. It also measures how near a misspelled name is.
+// This package is not meant for programs to import.
 //
 // Members choose their own names. A name is therefore ambiguous while two members have or had it, even if one of them is
 // absent. Otherwise, any member could wait for another to stop, and take over its name.
@@ -72,7 +73,7 @@ const (
 )
 
 // Match returns the elements of known that text can refer to under a rule. Several results mean that the text is
-// ambiguous. A single one may only have had the name; see [Member.Is]. The text must have passed spelling.FoldName.
+// ambiguous. A single one may only have had the name; see [Member.Is]. The text must have passed FoldName.
 func Match[T any](known []T, describe func(T) Member, text string, rule Rule) []T {
 	var found []match
 	for i, element := range known {

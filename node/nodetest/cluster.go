@@ -10,7 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -72,7 +72,7 @@ func (m *member) name() string { return m.node.Info().Name }
 
 func (m *member) instance() *instance.Instance { return (*instance.Handle)(m.node).Instance() }
 
-func (m *member) running() bool { return m.node != nil && !chans.Closed(m.node.Stopping()) }
+func (m *member) running() bool { return m.node != nil && !base.IsClosed(m.node.Stopping()) }
 
 // participates reports whether the node is running, and does not know of an eviction of its own.
 func (m *member) participates() bool {
@@ -119,7 +119,7 @@ func (m *member) keepAlive(op *operation) {
 // of its latest heartbeat in last.
 func publishPlaceholder(ctx context.Context, in *instance.Instance, period time.Duration, last *uint64) {
 	testPublishes := false
-	for wait := period * 3 / 2; !testPublishes && chans.Sleep(ctx, wait); wait = period {
+	for wait := period * 3 / 2; !testPublishes && base.Sleep(ctx, wait); wait = period {
 		// One job both checks and publishes, so that a placeholder never replaces the test's own data signature.
 		_ = in.Loop.DoWhenFree(context.Background(), func(now time.Time, m *gossip.Machine) { // fails once the node has stopped
 			s := m.Snapshot(now)
@@ -192,7 +192,7 @@ func (c *cluster) await(ctx context.Context, what string, done func(observer *me
 	c.t.Helper()
 	for _, m := range c.members {
 		for m.participates() && !done(m) {
-			if !chans.Sleep(ctx, pollEvery) {
+			if !base.Sleep(ctx, pollEvery) {
 				c.t.Fatalf("%s did not %s within %s", m.name(), what, timeout)
 			}
 		}

@@ -49,7 +49,7 @@ func (bytesCodec) Unmarshal(b []byte, v any) error {
 	return nil
 }
 
-// selfEncoding is a program's message that happens to have the methods of codec.Custom.
+// selfEncoding is a program's message that happens to have the methods of grpcx.CustomMessage.
 type selfEncoding struct{}
 
 func (selfEncoding) Encode() (mem.BufferSlice, error) { return nil, nil }

@@ -26,7 +26,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -108,9 +108,9 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	// The test's own protobuf calls and its backend must bypass the replaced codec.
-	protobuf := grpc.ForceCodecV2(codec.Codec{})
+	protobuf := grpc.ForceCodecV2(grpcx.Codec{})
 	wait := grpc.WaitForReady(true)
-	backend := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
+	backend := grpc.NewServer(grpc.ForceServerCodecV2(grpcx.Codec{}))
 	l := testutil.Must(net.Listen("tcp", anyLoopback))
 	healthpb.RegisterHealthServer(backend, health.NewServer())
 	go func() { _ = backend.Serve(l) }()

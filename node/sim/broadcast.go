@@ -4,12 +4,12 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/records"
 )
 
 // A delivery is a broadcast and the nodes that have received it.
 type delivery struct {
-	broadcasts.ID
+	records.BroadcastID
 	at    int64
 	nodes map[*node]bool
 }
@@ -17,7 +17,7 @@ type delivery struct {
 // broadcast sends a broadcast from the node, unless it has reached its limit of recent ones.
 func (n *node) broadcast() {
 	n.do(func(now time.Time) {
-		if err := n.machine.Broadcast(now, "news", nil); err != nil && !errors.Is(err, broadcasts.ErrFull) {
+		if err := n.machine.Broadcast(now, "news", nil); err != nil && !errors.Is(err, records.ErrTooManyBroadcasts) {
 			n.w.checks.fail(n, "failed to send a broadcast: %v", err)
 		}
 	})
@@ -25,9 +25,9 @@ func (n *node) broadcast() {
 
 // delivered records that a node received a broadcast. No node may receive one twice, even across a
 // restart.
-func (w *world) delivered(n *node, id broadcasts.ID) {
+func (w *world) delivered(n *node, id records.BroadcastID) {
 	for _, b := range w.deliveries {
-		if b.ID == id {
+		if b.BroadcastID == id {
 			if !w.checks.ok(!b.nodes[n]) {
 				w.checks.fail(n, "received a duplicate of a broadcast sent %s ago", time.Duration(w.now-b.at))
 			}
@@ -45,7 +45,7 @@ func (w *world) checkDeliveries() {
 	graceStart := w.now - int64(grace)
 	for _, b := range w.deliveries {
 		mayStillSpread := b.at > graceStart || w.healed > graceStart
-		expired := w.now-b.at >= int64(broadcasts.Life)
+		expired := w.now-b.at >= int64(records.BroadcastLife)
 		onlyAtSender := len(b.nodes) == 1
 		if mayStillSpread || expired || onlyAtSender {
 			continue

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -119,7 +119,7 @@ func (w *world) onEvent(n *node, ev gossip.Notice) {
 			w.countFalsePositive(n, subject, ev.Kind)
 		}
 	case gossip.KindBroadcast:
-		w.delivered(n, broadcasts.ID{Sender: subject.identity.Key(), Number: ev.Number})
+		w.delivered(n, records.BroadcastID{Sender: subject.identity.Key(), Number: ev.Number})
 	case gossip.KindMisbehaved, gossip.KindClone:
 		w.checks.fail(n, "wrongly reported %s for misbehavior: %s", subject.name, ev.Detail)
 	}

@@ -18,11 +18,11 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -299,11 +299,11 @@ func newCommands(t *testing.T) *commands {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 
-	listener, _, err := sockfile.Listen(c.dir)
+	listener, _, err := sockets.ListenAdmin(c.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := admin.NewServer(c, eventlog.NewRing(), admin.NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(c, core.NewEventRing(), admin.NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return c

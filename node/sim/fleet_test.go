@@ -14,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -37,7 +36,7 @@ type fleet struct {
 // A member is a simulated node with its query engine. It is the engine's engine.Carrier.
 type member struct {
 	*node
-	*overlay.Cache
+	*lookup.ViewCache
 	f      *fleet
 	engine *engine.Engine
 	finder *lookup.Finder
@@ -85,8 +84,8 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 	m := f.members[n.id]
 	if m == nil {
 		m = &member{node: n, f: f, used: map[pki.ID]time.Time{}}
-		m.Cache = overlay.NewCache(m.loop)
-		directory := lookup.NewDirectory(m.Cache, f.verify, nil)
+		m.ViewCache = lookup.NewViewCache(m.loop)
+		directory := lookup.NewDirectory(m.ViewCache, f.verify, nil)
 		m.engine = engine.New(engine.Config{
 			ID: n.id, Carrier: m, Random: rand.New(rand.NewPCG(uint64(n.index), 3)), IDs: crand.Reader, Directory: directory,
 		})

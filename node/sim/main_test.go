@@ -3,13 +3,13 @@ package sim
 import (
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/testhook"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func TestMain(m *testing.M) {
 	testenv.TuneHeap(200)
-	testhook.SmallViews = true
+	view.SmallViews = true
 	m.Run()
 }
 

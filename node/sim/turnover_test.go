@@ -90,7 +90,7 @@ const (
 	handshakeFraming = 4800 // TLS handshake: 1,006 / 0.209
 )
 
-// connectionLife is membership.IdleConnection, after which a node closes a connection that is not kept warm.
+// connectionLife is core.IdleConnection, after which a node closes a connection that is not kept warm.
 const connectionLife = time.Minute
 
 // A turnoverModel describes a measurement under steady turnover.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -16,7 +16,7 @@ import (
 //
 // The file is a log, so that a network with many short-lived pods does not rewrite megabytes for each one.
 var admissionsFormat = recordFormat{
-	name: AdmissionsFile, header: "g2g admissions 1\n", maxRecords: 2 * admissions.Max, maxBytes: 64 << 20,
+	name: AdmissionsFile, header: "g2g admissions 1\n", maxRecords: 2 * records.MaxAdmissions, maxBytes: 64 << 20,
 }
 
 func sinceRecord(since int64) []byte {
@@ -24,13 +24,13 @@ func sinceRecord(since int64) []byte {
 }
 
 // saveAdmissions replaces AdmissionsFile if l.Rewrite is set, and otherwise appends the records of l to it.
-func (d *Dir) saveAdmissions(l admissions.Log) error {
+func (d *Dir) saveAdmissions(l records.AdmissionLog) error {
 	if l.IsZero() {
 		return nil
 	}
 	records := [][]byte{sinceRecord(l.Since)}
 	for _, r := range l.Records {
-		records = append(records, withChecksum(wire.EncodeAdmission(wire.Admission{Record: r})))
+		records = append(records, withChecksum(wire.EncodeAdmission(wire.Admission{Admission: r})))
 	}
 	if l.Rewrite {
 		return d.saveRecords(admissionsFormat, records)
@@ -45,7 +45,7 @@ func (d *Dir) saveAdmissions(l admissions.Log) error {
 
 // Admissions reads the record of admissions. If the file is missing or damaged, the result has
 // Rewrite set. A damaged file also yields an error, along with the records before the damage.
-func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
+func (d *Dir) Admissions(genesis pki.Genesis) (l records.AdmissionLog, err error) {
 	l.Rewrite = true // until the first record has been read
 	err = d.readRecords(admissionsFormat, func(record []byte) error {
 		content, ok := cutChecksum(record)
@@ -63,7 +63,7 @@ func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
 
 		a, err := wire.ParseStoredAdmission(content, genesis)
 		if err == nil {
-			l.Records = append(l.Records, a.Record)
+			l.Records = append(l.Records, a.Admission)
 		}
 		return err
 	})

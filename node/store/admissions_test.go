@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 )
 
 // Appended records are read back. Signatures are not verified when the file is read, so the checksums and the framing
@@ -21,9 +21,9 @@ func TestAdmissionsLog(t *testing.T) {
 	if got := testutil.Must(d.Admissions(genesis)); !got.Rewrite {
 		t.Error("Rewrite = false for a missing file, want true")
 	}
-	want := admissions.Log{Since: 5, Records: []admissions.Record{{Chain: chain, Seen: 1}, {Chain: chain, Seen: 2, Witnessed: true}}}
+	want := records.AdmissionLog{Since: 5, Records: []records.Admission{{Chain: chain, Seen: 1}, {Chain: chain, Seen: 2, Witnessed: true}}}
 	// The first save creates the file with one record, and the second appends the other.
-	for _, l := range []admissions.Log{{Since: 5, Records: want.Records[:1], Rewrite: true}, {Records: want.Records[1:]}} {
+	for _, l := range []records.AdmissionLog{{Since: 5, Records: want.Records[:1], Rewrite: true}, {Records: want.Records[1:]}} {
 		testutil.NoError(t, d.Save(gossip.Save{Admissions: l}))
 	}
 	if got := testutil.Must(d.Admissions(genesis)); !reflect.DeepEqual(got, want) {

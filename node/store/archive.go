@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 )
 
 // replayFiles keep the node from acting twice on a broadcast or a signed query. They stay in place when
@@ -85,7 +85,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	}
 
 	// Without an empty AdmissionsFile, the next start would report the record of admissions as incomplete.
-	return created, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), unfinished)
+	return created, errors.Join(d.saveAdmissions(records.AdmissionLog{Rewrite: true}), unfinished)
 }
 
 // contains reports whether the directory has an entry with the given name. Unlike has, it reports false if that cannot

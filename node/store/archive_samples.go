@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -95,7 +95,7 @@ func (s *Samples) forget() (err error) {
 
 // holdsForeignData reports whether the store has the manifest of another origin, or a sample of an unknown one.
 func (t *sampleTx) holdsForeignData() (foreign bool, err error) {
-	err = t.eachHeader(func(h manifest.Header, _ int) { foreign = foreign || h.Origin != t.index.Owner })
+	err = t.eachHeader(func(h records.ManifestHeader, _ int) { foreign = foreign || h.Origin != t.index.Owner })
 	return foreign || t.index.Unlabeled > 0, err
 }
 

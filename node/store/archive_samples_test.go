@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -20,7 +20,7 @@ func memberWithReplicas(t *testing.T) (d *Dir, peer *Samples) {
 	d, peer = foundedDir(t), storeWithSamples(t, 2, 20)
 	_, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
-	testutil.NoError(t, d.saveAdmissions(admissions.Log{Rewrite: true, Records: []admissions.Record{{Chain: chain}}}))
+	testutil.NoError(t, d.saveAdmissions(records.AdmissionLog{Rewrite: true, Records: []records.Admission{{Chain: chain}}}))
 
 	d.samples.limits.batch = 4
 	loadAt(t, d.Samples(), 0, LoadOptions{}, randomSamples(1, 10))

@@ -18,9 +18,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,7 +28,7 @@ import (
 func backupSource(t testing.TB, samples int) *Dir {
 	t.Helper()
 	d := populatedDir(t)
-	testutil.NoError(t, d.Save(revocationSave(rulings.New(pki.Key{}, newRevocations(d, 2)).All())))
+	testutil.NoError(t, d.Save(revocationSave(records.NewRevocationTable(pki.Key{}, newRevocations(d, 2)).All())))
 	_, _, err := loadSamples(d.Samples(), randomSamples(1, samples))
 	testutil.NoError(t, err)
 	return d

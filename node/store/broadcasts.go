@@ -3,9 +3,9 @@ package store
 import (
 	"errors"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -13,7 +13,7 @@ import (
 // broadcastsFile holds the delivered broadcasts that have not expired, for members that missed them.
 // A backup leaves it out, because its contents expire within minutes.
 var broadcastsFile = tableFile{
-	recordFormat: recordFormat{name: BroadcastsFile, header: "g2g broadcasts 1\n", maxRecords: broadcasts.Max, maxBytes: 8 << 20},
+	recordFormat: recordFormat{name: BroadcastsFile, header: "g2g broadcasts 1\n", maxRecords: records.MaxBroadcasts, maxBytes: 8 << 20},
 	kind:         gossip.Broadcasts, what: "broadcasts",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Broadcasts, wire.EncodeBroadcast) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {

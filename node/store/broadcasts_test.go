@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -21,7 +21,7 @@ func TestDamagedBroadcastsFileIsRepaired(t *testing.T) {
 	for i, payload := range []string{"first", "second"} {
 		b := pki.Broadcast{Sender: identity.Key(), Number: uint64(i + 1), Name: "deploy", Payload: []byte(payload)}
 		sealed := testutil.Must(b.Seal(identity, genesis.Network()))
-		s.Broadcasts = append(s.Broadcasts, broadcasts.Sealed{Broadcast: b, Statement: sealed, Chain: chain})
+		s.Broadcasts = append(s.Broadcasts, records.SignedBroadcast{Broadcast: b, Statement: sealed, Chain: chain})
 	}
 	s.Changed[gossip.Broadcasts] = true
 	testutil.NoError(t, d.Save(s))

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/pki"
@@ -244,7 +244,7 @@ func TestLeaveOfAnOriginOutsideTheView(t *testing.T) {
 		members.Partial = true
 		testutil.NoError(t, n.SetMembers(sampleTime, members))
 	}
-	unaware.share.inventories.set(origin.id, inventory{serials: manifest.Set{{From: 0, To: math.MaxInt64}}})
+	unaware.share.inventories.set(origin.id, inventory{serials: records.SerialSet{{From: 0, To: math.MaxInt64}}})
 
 	nw.running = nw.running[1:]
 	testutil.Must(origin.HandOver(t.Context(), sampleTime, directSender{nw, origin}, Targets{Asked: []pki.ID{a.id, b.id}}))
@@ -517,7 +517,7 @@ func TestOffersAreChecked(t *testing.T) {
 			t.Errorf("the item %x: got %v, want ErrItems", item, err)
 		}
 	}
-	purge := append([]byte{itemManifest}, manifest.Purge(origin.id, uint64(sampleTime.Add(time.Hour).UnixMicro())).Encoded...)
+	purge := append([]byte{itemManifest}, records.PurgeManifest(origin.id, uint64(sampleTime.Add(time.Hour).UnixMicro())).Encoded...)
 	for _, item := range [][]byte{purge, itemFor(1, -1)} {
 		if accepted, _, err := n.Keep(sampleTime, transfers.Offer{Items: [][]byte{item}, Leaving: true, LastResort: true}); accepted || err != nil {
 			t.Errorf("the item %x: got %t and %v, want a refusal", item, accepted, err)

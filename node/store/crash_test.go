@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -333,7 +333,7 @@ func writeForever(path string) {
 		joiner := pki.ID([]byte(fmt.Sprintf("%032d", own.Sequence)))
 		save := gossip.Save{
 			Own:     &own,
-			Claims:  []tokens.ClaimRecord{{Token: token, Joiner: joiner, Chain: make([]byte, 1+own.Sequence%3000)}},
+			Claims:  []records.ClaimRecord{{Token: token, Joiner: joiner, Chain: make([]byte, 1+own.Sequence%3000)}},
 			Reserve: []gossip.Address{reserveAddress(joiner, "10.0.0.1:1")}, ReserveChanged: true,
 		}
 		if err := d.Save(save); err != nil {

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // ErrNoRoom means that the disk is rejecting writes because it is full, over quota, read-only or
@@ -26,7 +26,7 @@ func init() {
 // bbolt does not always wrap errors.
 func wrapDiskError(err error) error {
 	for _, e := range diskErrnos {
-		if err != nil && (errors.Is(err, e) || libtext.EndsWithErrno(err, e)) {
+		if err != nil && (errors.Is(err, e) || base.EndsWithErrno(err, e)) {
 			return fmt.Errorf("%w: %w", ErrNoRoom, err)
 		}
 	}

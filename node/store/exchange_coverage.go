@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 )
 
 // Over capacity, two stores never have the same hash, so equal hashes cannot end their exchange. A pull instead
@@ -48,7 +48,7 @@ type coverage struct {
 	clock     uint64
 	revoked   uint64
 	dimension int
-	manifest  manifest.Header // the peer's
+	manifest  records.ManifestHeader // the peer's
 }
 
 // peerIsOrigin reports whether the peer has loaded samples.
@@ -83,7 +83,7 @@ func (t *sampleTx) updateCoverage(p *Pull) {
 	}
 
 	// A missing or damaged manifest has the zero header. Reading its samples reports the damage.
-	header, _ := manifest.ParseHeader(t.bucket(bucketManifests).Get(p.Peer[:]))
+	header, _ := records.ParseManifestHeader(t.bucket(bucketManifests).Get(p.Peer[:]))
 	otherDimension := c.dimension != 0 && c.dimension != t.stat.Dimension
 	if header != c.manifest || otherDimension {
 		c.forget()

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transfers"
@@ -239,7 +239,7 @@ func assumeHeld(t *testing.T, s *Samples, origins ...pki.ID) {
 	running := lists.Map(origins, func(id pki.ID) Member { return Member{ID: id} })
 	testutil.NoError(t, s.SetMembers(sampleTime, Members{Running: running}))
 	for _, origin := range origins {
-		s.share.inventories.set(origin, inventory{serials: manifest.Set{{From: 0, To: math.MaxInt64}}})
+		s.share.inventories.set(origin, inventory{serials: records.SerialSet{{From: 0, To: math.MaxInt64}}})
 	}
 	s.share.reconsiderAll()
 }
@@ -251,7 +251,7 @@ func offerSpares(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	origin := testutil.Must(pki.NewIdentity(rand.NewChaCha8([32]byte{150})))
 	assumeHeld(t, s, origin.ID())
 
-	items := [][]byte{append([]byte{itemManifest}, testutil.Must(manifest.Sign(origin, 2, manifest.SetOf([]uint64{1}))).Encoded...)}
+	items := [][]byte{append([]byte{itemManifest}, testutil.Must(records.SignManifest(origin, 2, records.SerialSetOf([]uint64{1}))).Encoded...)}
 	for _, sample := range all {
 		items = append(items, entry{version: 1, label: label{origin.ID(), 1}, labeled: true, values: appendValues(nil, sample)}.encode())
 	}

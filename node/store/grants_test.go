@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -18,7 +18,7 @@ func saveGrants(t *testing.T, d *Dir, version uint64) {
 	save := gossip.Save{Changed: [gossip.NumRecordKinds]bool{gossip.Grants: true}}
 	for i := range byte(2) {
 		e := testutil.Must(pki.Grant{Token: pki.TokenID{1 + i}, Version: version}.Sign(testutil.Must(d.Identity()), genesis.Network()))
-		save.Grants = append(save.Grants, testutil.Must(roles.Open(e, chain, genesis.Network())))
+		save.Grants = append(save.Grants, testutil.Must(records.OpenGrant(e, chain, genesis.Network())))
 	}
 	testutil.NoError(t, d.Save(save))
 }

@@ -14,10 +14,9 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -55,22 +54,22 @@ func newFounding(identity, founder *pki.Identity) (Founding, error) {
 	}
 	n, err := newNomination(identity, genesis, 1)
 	return Founding{Genesis: genesis, Chain: chain, Save: gossip.Save{
-		Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}, Nominations: []tokens.Sealed{n},
+		Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}, Nominations: []records.SignedNomination{n},
 	}}, err
 }
 
 // newNomination returns a signed nomination for a token derived from seed.
-func newNomination(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Sealed, error) {
+func newNomination(identity *pki.Identity, genesis pki.Genesis, seed byte) (records.SignedNomination, error) {
 	token, err := pki.NewToken(bytes.NewReader(bytes.Repeat([]byte{seed}, 16)), pki.Server, now.Add(time.Hour), genesis.Network(), identity.ID(), nil)
 	if err != nil {
-		return tokens.Sealed{}, err
+		return records.SignedNomination{}, err
 	}
 	n := pki.Nomination{
 		Network: genesis.Network(), Nominator: identity.Key(), TokenKey: token.Key(), Mode: pki.Server,
 		NotBefore: now.Unix(), NotAfter: now.Unix() + 3600, Uses: 1, Version: 1,
 	}
 	e, err := n.Seal(identity)
-	return tokens.Sealed{Nomination: n, Sealed: e}, err
+	return records.SignedNomination{Nomination: n, Sealed: e}, err
 }
 
 // foundedDir returns the open data directory of a network's first member.
@@ -99,8 +98,8 @@ func exampleSave(d *Dir) gossip.Save {
 	n := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 2))
 	return gossip.Save{
 		Own:         &gossip.Own{Sequence: 11, Incarnation: 2, Epoch: 21, MinEpoch: 5},
-		Nominations: []tokens.Sealed{n},
-		Claims: []tokens.ClaimRecord{
+		Nominations: []records.SignedNomination{n},
+		Claims: []records.ClaimRecord{
 			{Token: n.TokenID(), Joiner: pki.ID{1}, At: now.Unix(), Chain: []byte("chain 1")},
 			{Token: n.TokenID(), Joiner: pki.ID{2}, At: now.Unix() + 1, Chain: []byte("chain 2")},
 		},
@@ -115,7 +114,7 @@ func exampleSave(d *Dir) gossip.Save {
 }
 
 // newRevocations returns n revocation records signed by the node that owns d.
-func newRevocations(d *Dir, n int) (list []rulings.Sealed) {
+func newRevocations(d *Dir, n int) (list []records.SignedRevocation) {
 	genesis, chain, _, err := d.Membership()
 	if err != nil {
 		panic(err)
@@ -123,7 +122,7 @@ func newRevocations(d *Dir, n int) (list []rulings.Sealed) {
 	identity := testutil.Must(d.Identity())
 	for i := range n {
 		r := pki.Ruling{Sealer: identity.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1, Reason: "stolen"}
-		list = append(list, rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(identity, genesis.Network())), Chain: chain})
+		list = append(list, records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(identity, genesis.Network())), Chain: chain})
 	}
 	return list
 }
@@ -207,7 +206,7 @@ func failAtStep(dir string, n int) (steps *[]string, undo func()) {
 var errFault = errors.New("the disk is gone")
 
 // revocationSave returns an update that replaces the revocation records with list.
-func revocationSave(list []rulings.Sealed) gossip.Save {
+func revocationSave(list []records.SignedRevocation) gossip.Save {
 	s := gossip.Save{Tables: gossip.Tables{Rulings: list}}
 	s.Changed[gossip.Rulings] = true
 	return s

@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -81,7 +81,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if err := t.rebuildQueue(); err != nil {
 		return err
 	}
-	if err := t.eachHeader(func(h manifest.Header, size int) { t.countManifest(h, size, +1) }); err != nil {
+	if err := t.eachHeader(func(h records.ManifestHeader, size int) { t.countManifest(h, size, +1) }); err != nil {
 		return err
 	}
 	for _, c := range t.namesByPrecedence() {
@@ -122,12 +122,12 @@ func (t *sampleTx) reindex(now time.Time) error {
 	}
 	// As in a load, the manifest also lists the unused serial numbers since its last version. If the file came
 	// from a backup, peers may hold samples with those numbers.
-	return t.sign(nextSerial+1, live.With(manifest.Run{From: ownManifest.Version, To: nextSerial}))
+	return t.sign(nextSerial+1, live.With(records.SerialRun{From: ownManifest.Version, To: nextSerial}))
 }
 
 // dropStaleLabels removes the labels of samples that are gone. It returns the serial numbers of
 // those that were this node's own.
-func (t *sampleTx) dropStaleLabels() (manifest.Set, error) {
+func (t *sampleTx) dropStaleLabels() (records.SerialSet, error) {
 	var stale [][]byte
 	var serials []uint64
 	c := t.bucket(bucketLabels).Cursor()
@@ -141,5 +141,5 @@ func (t *sampleTx) dropStaleLabels() (manifest.Set, error) {
 			serials = append(serials, l.serial)
 		}
 	}
-	return manifest.SetOf(serials), deleteKeys(t.bucket(bucketLabels), stale...)
+	return records.SerialSetOf(serials), deleteKeys(t.bucket(bucketLabels), stale...)
 }

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
@@ -50,12 +50,12 @@ type Load struct {
 
 	// stage compares it with the store.
 	kept       []keptSample
-	claimed    []keyRef      // received samples that become this node's own, in key order
-	retained   manifest.Set  // in a replacing load, the serial numbers of kept samples that stay in use
-	relabeled  []keyRef      // the claimed samples, and the kept ones that are renumbered
-	offsets    []uint32      // by position: the serial number of a new or relabeled sample, minus first
-	next       uint64        // the number after the load's last serial number
-	staged     signature.Sum // of the new samples
+	claimed    []keyRef          // received samples that become this node's own, in key order
+	retained   records.SerialSet // in a replacing load, the serial numbers of kept samples that stay in use
+	relabeled  []keyRef          // the claimed samples, and the kept ones that are renumbered
+	offsets    []uint32          // by position: the serial number of a new or relabeled sample, minus first
+	next       uint64            // the number after the load's last serial number
+	staged     signature.Sum     // of the new samples
 	stagedHash uint64
 	prefixes   []uint64 // of the keys of the new samples
 }
@@ -298,9 +298,9 @@ func (l *Load) decide(t *sampleTx, count int) error {
 	}
 	// After a restore from a backup, peers may hold samples with the numbers between the manifest's
 	// version and this load. Only a replacing load deletes those.
-	live := own.Live.With(manifest.Run{From: own.Version, To: l.next})
+	live := own.Live.With(records.SerialRun{From: own.Version, To: l.next})
 	if l.opt.Replace {
-		live = l.retained.With(manifest.Run{From: l.first, To: l.next})
+		live = l.retained.With(records.SerialRun{From: l.first, To: l.next})
 	}
 
 	// A load that adds nothing signs too, because peers may hold a deletion that the file has missed.

@@ -8,7 +8,7 @@ import (
 
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 )
 
 // A load gives new labels to stored samples in two cases: it claims received ones, and it renumbers those that its
@@ -33,7 +33,7 @@ func (l *Load) planRelabels() {
 	for i, sample := range l.kept {
 		serials[i] = sample.serial
 	}
-	l.retained = manifest.SetOf(serials).Shrink(l.s.limits.setBytes)
+	l.retained = records.SerialSetOf(serials).Shrink(l.s.limits.setBytes)
 
 	l.relabeled = slices.Clone(l.claimed)
 	for _, sample := range l.kept {

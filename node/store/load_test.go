@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -59,7 +59,7 @@ func TestSpoolShrinksDuringTheInsertion(t *testing.T) {
 	}
 }
 
-func ownManifestOf(t *testing.T, s *Samples) (own manifest.Manifest) {
+func ownManifestOf(t *testing.T, s *Samples) (own records.Manifest) {
 	t.Helper()
 	testutil.NoError(t, s.inspect("read manifest", sampleTime, func(tx *sampleTx) (err error) {
 		own, err = tx.manifest(tx.index.Owner)

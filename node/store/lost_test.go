@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,14 +54,14 @@ func TestLostQueryMarksCoverEverythingBeforeTheStart(t *testing.T) {
 	}
 	first := refusedUntil()
 	// The admissions file shows that the node has run before, so missing marks count as lost from now on.
-	testutil.NoError(t, d.saveAdmissions(admissions.Log{Rewrite: true}))
+	testutil.NoError(t, d.saveAdmissions(records.AdmissionLog{Rewrite: true}))
 	if second := refusedUntil(); first != 0 || second != 0 {
 		t.Errorf("a node that lost nothing refuses queries until %d and %d", first, second)
 	}
 	for name, damage := range map[string]func() error{
 		"missing":       func() error { return d.root.Remove(QueriesFile) },
 		"empty":         func() error { return d.root.WriteFile(QueriesFile, nil, 0o600) },
-		"in the future": func() error { return d.SaveQueryMarks(replay.Marks{{}: 1 << 50}) },
+		"in the future": func() error { return d.SaveQueryMarks(engine.ReplayMarks{{}: 1 << 50}) },
 	} {
 		testutil.NoError(t, damage())
 		if got := refusedUntil(); got != start.UnixMilli() {

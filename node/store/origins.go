@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,20 +54,20 @@ func (t *sampleTx) setLabel(key []byte, l label) error {
 }
 
 // manifest returns an origin's manifest, or the zero Manifest if the node has none.
-func (t *sampleTx) manifest(origin pki.ID) (manifest.Manifest, error) {
+func (t *sampleTx) manifest(origin pki.ID) (records.Manifest, error) {
 	if m, ok := t.manifests[origin]; ok {
 		return m, nil
 	}
 	b := t.bucket(bucketManifests).Get(origin[:])
 	if b == nil {
-		return manifest.Manifest{}, nil
+		return records.Manifest{}, nil
 	}
-	m, err := manifest.Parse(b)
+	m, err := records.ParseManifest(b)
 	if err != nil {
 		return m, damaged(bucketManifests, string(origin[:]), "%w", err)
 	}
 	if t.manifests == nil || t.cachedRuns > maxCachedRuns {
-		t.manifests, t.cachedRuns = map[pki.ID]manifest.Manifest{}, 0
+		t.manifests, t.cachedRuns = map[pki.ID]records.Manifest{}, 0
 	}
 	t.manifests[origin] = m
 	t.cachedRuns += len(m.Live)
@@ -81,9 +81,9 @@ func (t *sampleTx) isLive(l label) (bool, error) {
 }
 
 // eachHeader calls f with the header and the encoded size of each stored manifest.
-func (t *sampleTx) eachHeader(f func(h manifest.Header, size int)) error {
+func (t *sampleTx) eachHeader(f func(h records.ManifestHeader, size int)) error {
 	return t.bucket(bucketManifests).ForEach(func(k, v []byte) error {
-		h, err := manifest.ParseHeader(v)
+		h, err := records.ParseManifestHeader(v)
 		if err != nil {
 			return damaged(bucketManifests, string(k), "%w", err)
 		}
@@ -93,21 +93,21 @@ func (t *sampleTx) eachHeader(f func(h manifest.Header, size int)) error {
 }
 
 // countManifest adds a manifest to the index if sign is 1, and removes it if sign is -1.
-func (t *sampleTx) countManifest(h manifest.Header, size int, sign int64) {
+func (t *sampleTx) countManifest(h records.ManifestHeader, size int, sign int64) {
 	t.index.ManifestHash ^= h.Hash()
 	t.index.ManifestBytes += sign * int64(size+manifestOverhead)
 }
 
 // setManifest stores a manifest, and schedules a sweep if it deletes anything.
-func (t *sampleTx) setManifest(m manifest.Manifest) error {
+func (t *sampleTx) setManifest(m records.Manifest) error {
 	old, err := t.manifest(m.Origin)
 	if err != nil {
 		return err
 	}
 	if old.Encoded != nil {
-		t.countManifest(old.Header, len(old.Encoded), -1)
+		t.countManifest(old.ManifestHeader, len(old.Encoded), -1)
 	}
-	t.countManifest(m.Header, len(m.Encoded), +1)
+	t.countManifest(m.ManifestHeader, len(m.Encoded), +1)
 	t.index.Sweep = t.index.Sweep || len(old.Live.Minus(m.Live)) > 0
 	delete(t.manifests, m.Origin)
 
@@ -126,7 +126,7 @@ func (t *sampleTx) setManifest(m manifest.Manifest) error {
 
 // sign stores a new manifest for this node. If the set is too fragmented to encode, the samples in
 // its shortest runs get new serial numbers, and peers fetch them again.
-func (t *sampleTx) sign(version uint64, live manifest.Set) error {
+func (t *sampleTx) sign(version uint64, live records.SerialSet) error {
 	kept := live.Shrink(t.s.limits.setBytes)
 	if len(kept) < len(live) {
 		first := version
@@ -140,9 +140,9 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 			}
 			version++
 		}
-		kept = kept.With(manifest.Run{From: first, To: version})
+		kept = kept.With(records.SerialRun{From: first, To: version})
 	}
-	m, err := manifest.Sign(t.s.identity, version, kept)
+	m, err := records.SignManifest(t.s.identity, version, kept)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ type ownSample struct {
 }
 
 // ownSamples returns the samples to which this node gave one of the serial numbers, in a label or a staged one.
-func (t *sampleTx) ownSamples(serials manifest.Set) (samples []ownSample) {
+func (t *sampleTx) ownSamples(serials records.SerialSet) (samples []ownSample) {
 	for _, bucket := range []string{bucketLabels, bucketRelabels} {
 		if t.bucket(bucket) == nil {
 			continue
@@ -175,13 +175,13 @@ func (t *sampleTx) ownSamples(serials manifest.Set) (samples []ownSample) {
 
 // acceptManifest stores a peer's manifest if it is newer than the stored one. It records as disputes those that
 // depend on whether the origin is a member.
-func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Accepted) error {
+func (t *sampleTx) acceptManifest(now time.Time, m records.Manifest, took *Accepted) error {
 	held, err := t.manifest(m.Origin)
 	if err != nil {
 		return err
 	}
 
-	newer, own := m.Supersedes(held.Header), m.Origin == t.index.Owner
+	newer, own := m.Supersedes(held.ManifestHeader), m.Origin == t.index.Owner
 	overridesPurge := !own && held.Purge && !m.Purge && (newer || t.isUnchecked(m.Origin))
 	switch {
 	case overridesPurge:
@@ -198,7 +198,7 @@ func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Acce
 }
 
 // storeManifest replaces held with m, unless that would exceed MaxManifestBytes.
-func (t *sampleTx) storeManifest(held, m manifest.Manifest, took *Accepted) error {
+func (t *sampleTx) storeManifest(held, m records.Manifest, took *Accepted) error {
 	growth := int64(len(m.Encoded) - len(held.Encoded))
 	if held.Encoded == nil {
 		growth += manifestOverhead
@@ -220,12 +220,12 @@ func (t *sampleTx) storeManifest(held, m manifest.Manifest, took *Accepted) erro
 // those whose origin has no samples here.
 func (t *sampleTx) forgetManifests(except pki.ID) error {
 	type stored struct {
-		manifest.Header
+		records.ManifestHeader
 		size int
 	}
 	samples := t.countByOrigin()
 	var unused []stored
-	err := t.eachHeader(func(h manifest.Header, size int) {
+	err := t.eachHeader(func(h records.ManifestHeader, size int) {
 		if samples[h.Origin] == 0 && h.Origin != t.index.Owner && h.Origin != except {
 			unused = append(unused, stored{h, size})
 		}
@@ -235,7 +235,7 @@ func (t *sampleTx) forgetManifests(except pki.ID) error {
 		if err != nil || t.index.ManifestBytes <= t.s.limits.manifestBytes*9/10 {
 			break
 		}
-		t.countManifest(m.Header, m.size, -1)
+		t.countManifest(m.ManifestHeader, m.size, -1)
 		delete(t.manifests, m.Origin)
 		err = errors.Join(t.deleteNames(m.Origin), t.bucket(bucketUnchecked).Delete(m.Origin[:]), t.bucket(bucketManifests).Delete(m.Origin[:]))
 	}

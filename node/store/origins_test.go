@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -151,7 +151,7 @@ func TestOriginOverridesPurges(t *testing.T) {
 	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 	replicateInRing(t, a, b)
 	// b ignores a purge with the highest version, and tombstones for labeled samples, even from their origin.
-	highestPurge := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
+	highestPurge := append([]byte{itemManifest}, records.PurgeManifest(idOf(a), 1<<63-1).Encoded...)
 	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{highestPurge}))
 	testutil.Must(b.Accept(sampleTime, &Pull{Peer: idOf(a)}, tombstonesFor(randomSamples(1, 1))))
 	expectSampleCount(t, 10, b)
@@ -184,7 +184,7 @@ func TestManifestsAreBounded(t *testing.T) {
 	s.limits.manifestBytes = 10 * (manifestOverhead + 200)
 	pull(t, s, origin)
 	for i := range 100 {
-		invented := manifest.Purge(testutil.Identity(fmt.Sprint(i)).ID(), manifest.Clock(sampleTime)+uint64(i))
+		invented := records.PurgeManifest(testutil.Identity(fmt.Sprint(i)).ID(), records.ManifestClock(sampleTime)+uint64(i))
 		if testutil.Must(s.Accept(sampleTime, &Pull{}, [][]byte{append([]byte{itemManifest}, invented.Encoded...)})).NoRoom {
 			t.Fatal("manifests without samples were not forgotten")
 		}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 )
 
@@ -35,7 +35,7 @@ func (t *sampleTx) recentChanges() (c recentChanges, err error) {
 	if _, err := binary.Decode(b, binary.BigEndian, &c); b != nil && err != nil {
 		return c, damaged(bucketMeta, keyRecent, "%w", err)
 	}
-	if at := manifest.Clock(t.s.dir.restoredAt); at != c.RestoredAt {
+	if at := records.ManifestClock(t.s.dir.restoredAt); at != c.RestoredAt {
 		return recentChanges{RestoredAt: at, Restored: at != 0}, nil
 	}
 	if c.Confirmed && !t.s.wroteRecent { // the file may be an old copy
@@ -60,7 +60,7 @@ func (t *sampleTx) updateRecent(update func(*recentChanges)) error {
 }
 
 // signChange signs the manifest for a load or a deletion.
-func (t *sampleTx) signChange(version uint64, live manifest.Set, replaces bool) error {
+func (t *sampleTx) signChange(version uint64, live records.SerialSet, replaces bool) error {
 	if !t.isInPlace() {
 		return errDetached
 	}
@@ -89,7 +89,7 @@ func (s *Samples) confirm(now time.Time) {
 // normally the current time. If the clock is far behind previous, nextVersion skips some numbers, because a lost copy
 // of the file may have used those that directly follow.
 func nextVersion(previous uint64, now time.Time) uint64 {
-	if clock := manifest.Clock(now); previous < clock+maxJitter {
+	if clock := records.ManifestClock(now); previous < clock+maxJitter {
 		return max(previous+1, clock)
 	}
 	return jittered(previous, now)
@@ -97,7 +97,7 @@ func nextVersion(previous uint64, now time.Time) uint64 {
 
 // jittered returns a number that exceeds previous by 1 to maxJitter. The amount is a hash of the time.
 func jittered(previous uint64, now time.Time) uint64 {
-	return previous + 1 + signature.Mix(manifest.Clock(now))%maxJitter
+	return previous + 1 + signature.Mix(records.ManifestClock(now))%maxJitter
 }
 
 // acceptOwnManifest handles a newer manifest of this node. It overrides a purge, and keeps the
@@ -106,7 +106,7 @@ func jittered(previous uint64, now time.Time) uint64 {
 // If the order of two changes is unknown, it merges them, because a sample that returns can be deleted again but a
 // lost one may be gone. A deletion wins outright only after g2g restore: in a copy of the directory, it could be
 // older than the lost load.
-func (t *sampleTx) acceptOwnManifest(now time.Time, held, m manifest.Manifest, took *Accepted) error {
+func (t *sampleTx) acceptOwnManifest(now time.Time, held, m records.Manifest, took *Accepted) error {
 	recent, err := t.recentChanges()
 	version := jittered(m.Version, now)
 	switch {
@@ -114,7 +114,7 @@ func (t *sampleTx) acceptOwnManifest(now time.Time, held, m manifest.Manifest, t
 		return err
 	case m.Purge && len(held.Live) > 0:
 		took.Overrode = true
-		return t.sign(version, held.Live.With(manifest.Run{From: held.Version, To: version}))
+		return t.sign(version, held.Live.With(records.SerialRun{From: held.Version, To: version}))
 	case m.Purge: // the node has no samples to defend, so it stores the purge
 	case recent.Replaced && recent.Restored: // the replacement is certainly later than m
 		return t.sign(version, held.Live)

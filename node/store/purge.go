@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -43,12 +43,12 @@ func (t *sampleTx) purge(now time.Time, origin pki.ID) error {
 	if err := t.bucket(bucketUnchecked).Delete(origin[:]); err != nil {
 		return err
 	}
-	return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
+	return t.setManifest(records.PurgeManifest(origin, max(held.Version, records.ManifestClock(now))))
 }
 
 // isFarAhead reports whether m is a purge that exceeds purgeSkew.
-func isFarAhead(now time.Time, held, m manifest.Manifest) bool {
-	return m.Purge && m.Version > max(manifest.Clock(now.Add(purgeSkew)), held.Version)
+func isFarAhead(now time.Time, held, m records.Manifest) bool {
+	return m.Purge && m.Version > max(records.ManifestClock(now.Add(purgeSkew)), held.Version)
 }
 
 // isUnchecked reports whether the store holds an unchecked purge of an origin.
@@ -57,7 +57,7 @@ func (t *sampleTx) isUnchecked(origin pki.ID) bool {
 }
 
 // acceptPurge handles a peer's purge of another origin that is newer than the stored manifest.
-func (t *sampleTx) acceptPurge(now time.Time, held, m manifest.Manifest, took *Accepted) error {
+func (t *sampleTx) acceptPurge(now time.Time, held, m records.Manifest, took *Accepted) error {
 	farAhead := isFarAhead(now, held, m)
 	switch {
 	case held.Purge && farAhead:
@@ -76,7 +76,7 @@ func (t *sampleTx) acceptPurge(now time.Time, held, m manifest.Manifest, took *A
 }
 
 // A Dispute is a peer's manifest whose effect depends on whether its origin is a member.
-type Dispute struct{ manifest manifest.Manifest }
+type Dispute struct{ manifest records.Manifest }
 
 // Origin returns the node whose samples are at stake.
 func (d Dispute) Origin() pki.ID { return d.manifest.Origin }
@@ -89,7 +89,7 @@ func (s *Samples) IsObsolete(d Dispute) (obsolete bool, err error) {
 	err = s.use("read manifest", func(*Dir) error {
 		return s.read(func(t *sampleTx) error {
 			held, err := t.manifest(d.Origin())
-			obsolete = !d.manifest.Supersedes(held.Header)
+			obsolete = !d.manifest.Supersedes(held.ManifestHeader)
 			return err
 		})
 	})
@@ -112,23 +112,23 @@ func (s *Samples) Resolve(now time.Time, d Dispute, ended time.Time) (removed in
 //
 // The purge of a former member stands, unless it was overridden before the membership ended. The node gives it the
 // version of the disputed manifest, so that it also wins on peers that only compare versions.
-func (t *sampleTx) resolve(now time.Time, m manifest.Manifest, ended time.Time) error {
+func (t *sampleTx) resolve(now time.Time, m records.Manifest, ended time.Time) error {
 	held, err := t.manifest(m.Origin)
 	if err != nil {
 		return err
 	}
 
 	isMember := ended.IsZero()
-	signedAfterEnd := !isMember && (m.Version >= manifest.Clock(ended) || ended.After(now))
+	signedAfterEnd := !isMember && (m.Version >= records.ManifestClock(ended) || ended.After(now))
 	refutesUnchecked := !m.Purge && isMember && t.isUnchecked(m.Origin)
 	switch {
 	case refutesUnchecked: // m wins, whatever its version
-	case !m.Supersedes(held.Header):
+	case !m.Supersedes(held.ManifestHeader):
 		return nil
 	case isFarAhead(now, held, m): // the purge counts, but not its excessive version
-		m = manifest.Purge(m.Origin, max(held.Version, manifest.Clock(now)))
+		m = records.PurgeManifest(m.Origin, max(held.Version, records.ManifestClock(now)))
 	case held.Purge && signedAfterEnd:
-		m = manifest.Purge(m.Origin, m.Version)
+		m = records.PurgeManifest(m.Origin, m.Version)
 	}
 	return t.storeManifest(held, m, &Accepted{})
 }

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
+	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // queriesFormat describes QueriesFile. Each record is a node ID, a time in eight bytes and a CRC-32.
 var queriesFormat = recordFormat{
-	name: QueriesFile, header: "g2g queries 1\n", maxRecords: replay.MaxSenders, maxBytes: 1 << 20,
+	name: QueriesFile, header: "g2g queries 1\n", maxRecords: engine.MaxReplaySenders, maxBytes: 1 << 20,
 }
 
 // SaveQueryMarks replaces the marks that protect against replayed queries.
-func (d *Dir) SaveQueryMarks(marks replay.Marks) error {
+func (d *Dir) SaveQueryMarks(marks engine.ReplayMarks) error {
 	var records [][]byte
 	for id, mark := range marks {
 		records = append(records, withChecksum(binary.BigEndian.AppendUint64(id[:], uint64(mark)))) //nolint:gosec // positive
@@ -25,8 +25,8 @@ func (d *Dir) SaveQueryMarks(marks replay.Marks) error {
 }
 
 // QueryMarks reads what SaveQueryMarks wrote. The result is never nil.
-func (d *Dir) QueryMarks() (replay.Marks, error) {
-	marks := replay.Marks{}
+func (d *Dir) QueryMarks() (engine.ReplayMarks, error) {
+	marks := engine.ReplayMarks{}
 	err := d.readRecords(queriesFormat, func(record []byte) error {
 		const idSize = len(pki.ID{})
 		content, ok := cutChecksum(record)
@@ -45,7 +45,7 @@ func (d *Dir) QueryMarks() (replay.Marks, error) {
 // ResumeQueryMarks is like QueryMarks for a node that started at the given time. If the file is
 // damaged, or missing although the node has run before, every query that was sent until then counts
 // as a replay. The file is repaired if the disk allows it, and the error only reports the damage.
-func (d *Dir) ResumeQueryMarks(started time.Time) (replay.Marks, error) {
+func (d *Dir) ResumeQueryMarks(started time.Time) (engine.ReplayMarks, error) {
 	marks, err := d.QueryMarks()
 	missing := !d.has(QueriesFile)
 	lost := missing && d.has(AdmissionsFile) // the node has run before

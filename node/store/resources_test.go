@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -205,7 +205,7 @@ func TestChangeResources(t *testing.T) {
 	load("drop a scattered 5%", LoadOptions{Replace: true}, rowRange{to: n, omitted: 0.05})
 	renumbered := 0
 	testutil.NoError(t, s.inspect("count", sampleTime, func(tx *sampleTx) error {
-		renumbered = len(tx.ownSamples(manifest.Set{{From: version, To: 1 << 63}}))
+		renumbered = len(tx.ownSamples(records.SerialSet{{From: version, To: 1 << 63}}))
 		return nil
 	}))
 	t.Logf("%d of %d survivors were renumbered", renumbered, stat(t, s).Count)

@@ -16,8 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -324,8 +323,8 @@ func (r *restore) isFounder(d *Dir) bool {
 }
 
 // revokeTokens revokes the tokens that the backup, or the state that it replaces, lists as usable.
-func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
-	table := tokens.New(tokens.Config{
+func (r *restore) revokeTokens(saved, newer []records.SignedNomination) error {
+	table := records.NewNominationTable(records.NominationConfig{
 		Identity: r.identity, Genesis: r.genesis,
 		Member: func(pki.ID) (pki.Chain, bool) { return pki.Chain{}, false }, // ignores other issuers
 	}, r.now, saved, nil)
@@ -352,12 +351,12 @@ func (r *restore) mergeAdmissions() error {
 	}
 	newer, _ := r.target.Admissions(r.genesis)
 	saved, _ := r.staging.Admissions(r.genesis)
-	merged := admissions.Log{Records: slices.Concat(saved.Records, newer.Records), Since: max(saved.Since, newer.Since)}
+	merged := records.AdmissionLog{Records: slices.Concat(saved.Records, newer.Records), Since: max(saved.Since, newer.Since)}
 	if saved.Rewrite && newer.Rewrite { // neither is complete
 		merged.Since = r.now.UnixMilli()
 	}
 	r.addStaged(AdmissionsFile)
-	return r.staging.saveAdmissions(admissions.New(merged).All())
+	return r.staging.saveAdmissions(records.NewAdmissionTable(merged).All())
 }
 
 func (r *restore) addStaged(name string) {

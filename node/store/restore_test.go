@@ -13,12 +13,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,7 +53,7 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 	}
 	restored := openDir(t, path)
 	nominations := testutil.Must(restored.Load()).Nominations
-	if slices.ContainsFunc(nominations, func(n tokens.Sealed) bool { return n.RevokedAt == 0 }) {
+	if slices.ContainsFunc(nominations, func(n records.SignedNomination) bool { return n.RevokedAt == 0 }) {
 		t.Errorf("a token is still usable: %+v", nominations)
 	}
 	// Revoke the tokens in the original too, so that the rest of the state can be compared.
@@ -120,7 +119,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 		// HeardFile.
 		genesis, _, _, _ := d.Membership()
 		later := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 3))
-		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Tables: gossip.Tables{Rulings: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
+		testutil.NoError(t, d.Save(gossip.Save{Nominations: []records.SignedNomination{later}, Tables: gossip.Tables{Rulings: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
 		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
 		// The third token is recorded only in state.db, so it cannot be revoked if that file is damaged.
 		wantRevoked := 3
@@ -237,8 +236,8 @@ func TestRestoreRefusesEarlierQueries(t *testing.T) {
 	path := t.TempDir()
 	testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), keepExisting))
 	d := openDir(t, path)
-	guard := replay.New(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
-	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, replay.ErrReplayed) {
+	guard := engine.NewReplayGuard(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
+	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, engine.ErrReplayed) {
 		t.Errorf("query from before the restore: got %v, want ErrReplayed", err)
 	}
 	testutil.NoError(t, guard.Accept(now, pki.ID{1}, [16]byte{2}, now.UnixMilli()+1))
@@ -248,9 +247,9 @@ func TestRestoreRefusesEarlierQueries(t *testing.T) {
 func TestRestoreKeepsLaterAdmissions(t *testing.T) {
 	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
-	testutil.NoError(t, errors.Join(err, d.saveAdmissions(admissions.Log{Rewrite: true})))
+	testutil.NoError(t, errors.Join(err, d.saveAdmissions(records.AdmissionLog{Rewrite: true})))
 	archive := backupOf(t, d, BackupOptions{})
-	later := admissions.Log{Records: []admissions.Record{{Chain: chain, Seen: 7}}}
+	later := records.AdmissionLog{Records: []records.Admission{{Chain: chain, Seen: 7}}}
 	testutil.NoError(t, errors.Join(d.saveAdmissions(later), d.Close()))
 	testutil.Must(restoreTo(d.Path(), archive, replaceExisting))
 	if got := testutil.Must(openDir(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {

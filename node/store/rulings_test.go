@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 )
 
 // Every kind of record has a file that backups include. A kind without a file would silently be lost in a restart.
@@ -57,8 +57,8 @@ func TestFullRevocationTableRoundTrip(t *testing.T) {
 	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
-	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, rulings.Max))))
-	if got, err := d.Rulings(genesis); err != nil || len(got) != rulings.Max {
-		t.Errorf("got %d records, %v; want %d", len(got), err, rulings.Max)
+	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, records.MaxRevocations))))
+	if got, err := d.Rulings(genesis); err != nil || len(got) != records.MaxRevocations {
+		t.Errorf("got %d records, %v; want %d", len(got), err, records.MaxRevocations)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -33,7 +33,7 @@ type sampleTx struct {
 	overflowed bool // see keyOverflowed
 	toMove     int  // caches witnessesToMove; 0 until then
 
-	manifests  map[pki.ID]manifest.Manifest // a cache
+	manifests  map[pki.ID]records.Manifest // a cache
 	cachedRuns int
 	buckets    map[string]*bbolt.Bucket // a cache; nil in a writable transaction
 }

@@ -16,7 +16,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -85,7 +85,7 @@ type sampleLimits struct {
 }
 
 var defaultLimits = sampleLimits{
-	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: manifest.MaxSet, manifestBytes: MaxManifestBytes,
+	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: records.MaxSerialSet, manifestBytes: MaxManifestBytes,
 	relabels: MaxSamples, scanned: passSamples, uncompared: maxUncompared,
 }
 

@@ -7,14 +7,14 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Limits on the saved state. Save rejects anything larger.
 const (
-	MaxNominations = tokens.MaxNominations
-	MaxClaims      = tokens.MaxClaims
+	MaxNominations = records.MaxNominations
+	MaxClaims      = records.MaxClaims
 	MaxReserve     = 1000
 
 	maxChain = 4 << 10 // bytes; a chain of pki.MaxDepth links is below it

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -82,18 +82,18 @@ func TestSaveRefusals(t *testing.T) {
 	before := describeState(d)
 	id := pki.ID{7}
 	many := make([]gossip.Address, MaxReserve+1)
-	claims := make([]tokens.ClaimRecord, MaxClaims+1)
+	claims := make([]records.ClaimRecord, MaxClaims+1)
 	for i := range claims {
-		claims[i] = tokens.ClaimRecord{Joiner: pki.ID{byte(i >> 16), byte(i >> 8), byte(i)}, Chain: []byte{1}}
+		claims[i] = records.ClaimRecord{Joiner: pki.ID{byte(i >> 16), byte(i >> 8), byte(i)}, Chain: []byte{1}}
 	}
 	for want, s := range map[string]gossip.Save{
 		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {Reserve: many, ReserveChanged: true},
 		`save state: address cache: address "x": missing port`:                                                             {Reserve: []gossip.Address{reserveAddress(id, "x")}, ReserveChanged: true},
 		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserveAddress(id, make([]string, 17)...)}, ReserveChanged: true},
 		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserveAddress(id, "").Located, Heard: -1}}, ReserveChanged: true},
-		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}}}},
-		"save state: claim for token 0700000000000000 has an invalid timestamp (-1) or admission chain length (1 bytes)":   {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
-		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (4097 bytes)": {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}}}},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (-1) or admission chain length (1 bytes)":   {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (4097 bytes)": {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
 		"save state: too many token claims (maximum 65536)":                                                                {Claims: claims},
 	} {
 		expectError(t, d.Save(s), want)
@@ -106,7 +106,7 @@ func TestSaveRefusals(t *testing.T) {
 func TestNominationsAreBounded(t *testing.T) {
 	d := populatedDir(t)
 	n := testutil.Must(d.Load()).Nominations[0]
-	var many []tokens.Sealed
+	var many []records.SignedNomination
 	for i := range MaxNominations - 1 { // two are already stored
 		n.TokenKey = pki.Key{1, byte(i), byte(i >> 8)}
 		many = append(many, n)

@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -13,8 +13,8 @@ import (
 
 // An inventory is a set of serial numbers, as of one manifest of their origin.
 type inventory struct {
-	of      manifest.Header
-	serials manifest.Set
+	of      records.ManifestHeader
+	serials records.SerialSet
 	samples int // the size of serials, up to MaxCapacity
 }
 
@@ -74,7 +74,7 @@ func (t *sampleTx) lacksInventory(p *Pull) bool {
 }
 
 // acceptInventory records the inventory of a pull's peer. The pull's coverage must be current.
-func (t *sampleTx) acceptInventory(p *Pull, serials manifest.Set) {
+func (t *sampleTx) acceptInventory(p *Pull, serials records.SerialSet) {
 	sh := &t.s.share
 	if sh.runs(p.Peer) {
 		sh.inventories.set(p.Peer, inventory{of: p.coverage.manifest, serials: serials})
@@ -93,8 +93,8 @@ func (t *sampleTx) ownInventory() ([]byte, error) {
 
 	// The node's own samples change only together with its manifest.
 	cached := &t.s.share.ownInventory
-	if cached.of != own.Header {
-		*cached = inventory{of: own.Header, serials: manifest.SetOf(t.ownSerials()).Shrink(manifest.MaxSet)}
+	if cached.of != own.ManifestHeader {
+		*cached = inventory{of: own.ManifestHeader, serials: records.SerialSetOf(t.ownSerials()).Shrink(records.MaxSerialSet)}
 	}
 	if len(cached.serials) == 0 {
 		return nil, nil

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transfers"
@@ -369,7 +369,7 @@ func TestInventoriesAreChecked(t *testing.T) {
 	if _, err := s.Accept(sampleTime, &Pull{}, items); !errors.Is(err, ErrItems) {
 		t.Errorf("an inventory that was not requested: got %v, want ErrItems", err)
 	}
-	for _, bad := range [][][]byte{{items[0], items[0]}, {items[0][:5]}, {append([]byte{itemInventory}, bytes.Repeat([]byte{0xff}, manifest.MaxSet+1)...)}} {
+	for _, bad := range [][][]byte{{items[0], items[0]}, {items[0][:5]}, {append([]byte{itemInventory}, bytes.Repeat([]byte{0xff}, records.MaxSerialSet+1)...)}} {
 		if _, err := s.Accept(sampleTime, &Pull{last: asked}, bad); !errors.Is(err, ErrItems) {
 			t.Errorf("%d items of %d bytes: got %v, want ErrItems", len(bad), len(bad[0]), err)
 		}
@@ -382,7 +382,7 @@ func TestInventoriesAreChecked(t *testing.T) {
 
 	var all inventories
 	for i := range byte(3) {
-		all.set(pki.ID{i}, inventory{serials: make(manifest.Set, maxCachedRuns/2)})
+		all.set(pki.ID{i}, inventory{serials: make(records.SerialSet, maxCachedRuns/2)})
 	}
 	if all.runs != maxCachedRuns || all.byOrigin[pki.ID{2}].serials != nil {
 		t.Errorf("the inventories hold %d runs, want the limit of %d", all.runs, maxCachedRuns)

@@ -1,10 +1,10 @@
 package store
 
-import "github.com/g2g-net/g2g/node/internal/base/sharing"
+import "github.com/g2g-net/g2g/node/internal/base"
 
 // RetryWhileOpen calls change, which renames, replaces or removes a file. Windows refuses that while another process
 // has the file open, so there it retries for a few seconds.
-func RetryWhileOpen(change func() error) error { return sharing.Retry(change) }
+func RetryWhileOpen(change func() error) error { return base.RetryWhileOpen(change) }
 
 // rename moves a file within the directory. See [RetryWhileOpen].
 func (d *Dir) rename(from, to string) error {

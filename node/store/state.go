@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // schema is the version of state.db's layout. Increase it for any change that an older g2g would
@@ -135,7 +135,7 @@ func (d *Dir) openDatabase(file *os.File) error {
 		d.file = file // Close releases it
 		return err
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrChecksum), errors.Is(err, bbolterrors.ErrVersionMismatch),
-		libtext.DatabaseTruncated(err):
+		base.DatabaseTruncated(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err

@@ -11,10 +11,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/wire"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -38,14 +36,14 @@ type tableFile struct {
 var tableFiles = []tableFile{rulingsFile, revocationsFile, grantsFile}
 
 var rulingsFile = tableFile{
-	recordFormat: recordFormat{name: RulingsFile, header: "g2g rulings 1\n", maxRecords: rulings.Max, maxBytes: 2 * rulings.MaxBytes},
+	recordFormat: recordFormat{name: RulingsFile, header: "g2g rulings 1\n", maxRecords: records.MaxRevocations, maxBytes: 2 * records.MaxRevocationBytes},
 	kind:         gossip.Rulings, what: "revocation records",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Rulings, wire.EncodeRuling) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
 		return appendParsed(&t.Rulings, gate.ParseRuling, record)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
-		table := rulings.New(r.identity.Key(), backup.Rulings)
+		table := records.NewRevocationTable(r.identity.Key(), backup.Rulings)
 		table.Take(r.now, target.Rulings)
 		for _, s := range table.All() {
 			if s.Sealer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
@@ -57,7 +55,7 @@ var rulingsFile = tableFile{
 }
 
 var revocationsFile = tableFile{
-	recordFormat: recordFormat{name: RevocationsFile, header: "g2g revocations 1\n", maxRecords: revocations.Max, maxBytes: 32 << 20},
+	recordFormat: recordFormat{name: RevocationsFile, header: "g2g revocations 1\n", maxRecords: records.MaxCertRevocations, maxBytes: 32 << 20},
 	kind:         gossip.Revocations, what: "certificate revocations",
 	encode: func(t gossip.Tables) (records [][]byte) {
 		for _, c := range t.Revocations {
@@ -73,7 +71,7 @@ var revocationsFile = tableFile{
 		return appendParsed(&t.Revocations, gate.Revocation, e)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
-		table := revocations.New()
+		table := records.NewCertRevocationTable()
 		for _, c := range slices.Concat(target.Revocations, backup.Revocations) {
 			table.Add(r.now, c)
 		}
@@ -82,7 +80,7 @@ var revocationsFile = tableFile{
 }
 
 var grantsFile = tableFile{
-	recordFormat: recordFormat{name: GrantsFile, header: "g2g grants 1\n", maxRecords: roles.Max + roles.MaxDropped, maxBytes: 64 << 20},
+	recordFormat: recordFormat{name: GrantsFile, header: "g2g grants 1\n", maxRecords: records.MaxGrants + records.MaxDroppedGrants, maxBytes: 64 << 20},
 	kind:         gossip.Grants, what: "grants",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Grants, wire.EncodeGrant) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
@@ -90,7 +88,7 @@ var grantsFile = tableFile{
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		self := r.identity.Key()
-		return gossip.Tables{Grants: roles.New(self, rulings.New(self, nil), slices.Concat(backup.Grants, target.Grants)).All()}
+		return gossip.Tables{Grants: records.NewGrantTable(self, records.NewRevocationTable(self, nil), slices.Concat(backup.Grants, target.Grants)).All()}
 	},
 	discard: func(t *gossip.Tables) { t.Grants = nil }, // one of the lost grants may have removed a role
 }
@@ -184,7 +182,7 @@ func (d *Dir) Tables(genesis pki.Genesis, warn func(error)) gossip.Tables {
 
 // Rulings reads and verifies the saved revocation records. If both copies are damaged, it returns the
 // records before the damage together with an error.
-func (d *Dir) Rulings(genesis pki.Genesis) ([]rulings.Sealed, error) {
+func (d *Dir) Rulings(genesis pki.Genesis) ([]records.SignedRevocation, error) {
 	var t gossip.Tables
 	_, err := d.loadTable(rulingsFile, genesis, &t)
 	return t.Rulings, err
@@ -227,7 +225,7 @@ func withTableLimits(limits map[string]int64) map[string]int64 {
 // CheckMembership returns why the stored revocation records say that the owner of chain is no longer a member, or nil.
 func (d *Dir) CheckMembership(genesis pki.Genesis, chain pki.Chain, now time.Time) error {
 	saved, _ := d.Rulings(genesis) // a damaged file is refilled by peers when the node starts
-	ends, err := rulings.New(chain.Subject(), saved).Set().Judge(chain)
+	ends, err := records.NewRevocationTable(chain.Subject(), saved).Set().Judge(chain)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -16,7 +16,7 @@ const (
 	claimKeySize = tokenKeySize + len(pki.ID{})
 )
 
-func saveClaim(tx *bbolt.Tx, c tokens.ClaimRecord) error {
+func saveClaim(tx *bbolt.Tx, c records.ClaimRecord) error {
 	if c.At < 0 || len(c.Chain) == 0 || len(c.Chain) > maxChain {
 		return fmt.Errorf("claim for token %s has an invalid timestamp (%d) or admission chain length (%d bytes)",
 			c.Token, c.At, len(c.Chain))
@@ -40,36 +40,36 @@ func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 }
 
 // parseNomination decodes and verifies the nomination stored under key.
-func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, error) {
+func parseNomination(key string, b []byte, genesis pki.Genesis) (records.SignedNomination, error) {
 	if genesis.IsZero() {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "found a nomination, but no network is stored")
+		return records.SignedNomination{}, damaged(bucketNominations, key, "found a nomination, but no network is stored")
 	}
 	e, err := pki.ParseEnvelope(bytes.Clone(b))
 	if err != nil {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "%w", err)
+		return records.SignedNomination{}, damaged(bucketNominations, key, "%w", err)
 	}
 	n, err := pki.OpenNomination(e, genesis.Network())
 	if err != nil {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "%w", err)
+		return records.SignedNomination{}, damaged(bucketNominations, key, "%w", err)
 	}
 	if id := n.TokenID(); string(id[:]) != key {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "record belongs to a different token (%s)", id)
+		return records.SignedNomination{}, damaged(bucketNominations, key, "record belongs to a different token (%s)", id)
 	}
-	return tokens.Sealed{Nomination: n, Sealed: e}, nil
+	return records.SignedNomination{Nomination: n, Sealed: e}, nil
 }
 
 // parseClaim decodes a claim. Its key holds the token ID and the joiner's ID, and b holds a timestamp (8 bytes) and a
 // chain.
-func parseClaim(key string, b []byte) (tokens.ClaimRecord, error) {
+func parseClaim(key string, b []byte) (records.ClaimRecord, error) {
 	if len(b) <= 8 || len(b) > 8+maxChain {
-		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "value is %d bytes long, expected %d to %d",
+		return records.ClaimRecord{}, damaged(bucketClaims, key, "value is %d bytes long, expected %d to %d",
 			len(b), 8+1, 8+maxChain)
 	}
 	at := int64(binary.BigEndian.Uint64(b)) //nolint:gosec // checked below
 	if at < 0 {
-		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "timestamp is before 1970")
+		return records.ClaimRecord{}, damaged(bucketClaims, key, "timestamp is before 1970")
 	}
-	return tokens.ClaimRecord{
+	return records.ClaimRecord{
 		Token: pki.TokenID([]byte(key[:tokenKeySize])), Joiner: pki.ID([]byte(key[tokenKeySize:])),
 		At: at, Chain: bytes.Clone(b[8:]),
 	}, nil

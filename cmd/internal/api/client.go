@@ -1,7 +1,9 @@
-// Package api is the client that commands use to call a node's admin socket. It also defines the
-// JSON output types that commands share, resolves peer names and evaluates the conditions of g2g
-// wait. It defines no command, and neither starts a node nor opens its data directory; see package
-// local.
+// Package api is the client that commands use to call a node's admin socket. It also owns what the commands share on
+// top of that: the JSON output types, the resolution of peer names, the KEY:VALUE filters, the shell completions and the
+// conditions of g2g wait.
+//
+// It defines no command, and neither starts a node nor opens its data directory; see package local. A completion
+// must neither print an error nor wait longer than cli.CompletionTimeout.
 package api
 
 import (

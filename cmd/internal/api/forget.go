@@ -8,7 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/host"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -44,7 +44,7 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 // Forgettable returns the IDs of all dead or left peers with a name, or of the one with an ID or ID
 // prefix. It includes the peers that only other members list, and absent members if none is listed.
 func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error) {
-	text = spelling.FoldName(text)
+	text = naming.FoldName(text)
 	p, err := c.Picture(ctx)
 	if err != nil {
 		return nil, err

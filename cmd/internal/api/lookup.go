@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -41,7 +41,7 @@ func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) 
 	if _, err := Resolve(p.Peers, peer); err == nil && !p.Self.PartialView {
 		return p, nil
 	}
-	incomplete, err := c.find(ctx, &adminpb.FindRequest{Peer: spelling.FoldName(peer)})
+	incomplete, err := c.find(ctx, &adminpb.FindRequest{Peer: naming.FoldName(peer)})
 	if err != nil {
 		return Picture{}, err
 	}

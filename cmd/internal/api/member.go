@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -37,7 +37,7 @@ func DialMember(ctx context.Context, dir, peer, atDir string) (*Client, error) {
 		return nil, err
 	}
 
-	m := &Member{argument: spelling.FoldName(peer), atDir: atDir}
+	m := &Member{argument: naming.FoldName(peer), atDir: atDir}
 	if err := m.resolve(ctx, local); err != nil {
 		local.Close()
 		return nil, err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/naming"
-	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -45,7 +44,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
 
-	text = spelling.FoldName(text)
+	text = naming.FoldName(text)
 	known, list, err := c.candidates(ctx, text, purpose)
 	if err != nil {
 		return AdmissionView{}, err

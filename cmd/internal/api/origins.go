@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -72,7 +72,7 @@ func (c *Client) Origins(ctx context.Context) (OriginList, error) {
 // PurgeTarget finds the node that text names. Of several nodes with that name, such as a replaced
 // machine and its replacement, it selects the only former member that has samples here.
 func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) (OriginView, error) {
-	text = spelling.FoldName(text)
+	text = naming.FoldName(text)
 	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
 	if found := cli.Matching(list.Origins, func(o OriginView) bool { return named(o) && !o.IsMember() }); len(found) == 1 {
 		return found[0], nil

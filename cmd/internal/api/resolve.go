@@ -6,7 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/naming"
-	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -35,7 +34,7 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 	if text == "" {
 		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
-	found := naming.Match(peers, PeerView.forNaming, spelling.FoldName(text), naming.Describe)
+	found := naming.Match(peers, PeerView.forNaming, naming.FoldName(text), naming.Describe)
 	switch len(found) {
 	case 0:
 		return PeerView{}, NoSuchPeer(peers, text)
@@ -47,7 +46,7 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 
 // IsSelf reports whether text is the node's own name or full ID.
 func (p Picture) IsSelf(text string) bool {
-	return spelling.FoldName(text) == p.Self.Name || text == p.Self.ID
+	return naming.FoldName(text) == p.Self.Name || text == p.Self.ID
 }
 
 // forNaming returns what [naming.Describe] needs to know of the peer.

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 )
 
 // Nearest returns up to three words that the user may have meant: those within two edits of typed
@@ -25,7 +25,7 @@ func Nearest(typed string, words []string) []string {
 	}
 	var found []near
 	for _, word := range words {
-		edits := spelling.Distance(typed, strings.ToLower(word))
+		edits := naming.EditDistance(typed, strings.ToLower(word))
 		if edits <= min(2, len(typed)/2) || strings.HasPrefix(strings.ToLower(word), typed) {
 			found = append(found, near{word, edits})
 		}

@@ -18,7 +18,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -55,7 +54,7 @@ the same data, use "g2g wait --for replicated", or compare the data hash in "g2g
 PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g signature show\n  g2g signature show node-b -o json | jq .distance",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Peers(a),
+		ValidArgsFunction: api.CompletePeers(a),
 	}
 
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)

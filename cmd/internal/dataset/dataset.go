@@ -1,7 +1,6 @@
 // Package dataset parses samples from delimited text, such as CSV, and from JSON, .npy and .fvecs
 // files. It owns the detection of formats and columns. It must not store samples or depend on a
 // running node.
-// This package is not meant for programs to import.
 package dataset
 
 import (

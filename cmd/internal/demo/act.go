@@ -10,7 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -58,7 +58,7 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 // targets returns the nodes that target names. If target is a region or "all", it also returns the indexes of the
 // regions.
 func (d *demo) targets(target string) (nodes []*demoNode, regions []int, err error) {
-	target = spelling.FoldName(target)
+	target = naming.FoldName(target)
 	if number, isRegion := strings.CutPrefix(target, demoRegion); isRegion {
 		n, err := strconv.Atoi(number)
 		populated := min(len(d.net.rtt), len(d.nodes)) // nodes are dealt to the regions in turn

@@ -8,7 +8,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/tui"
 	"github.com/g2g-net/g2g/tui/ptytest"
@@ -21,7 +20,7 @@ func onTerminal(t *testing.T, net *demoNet) (*ptytest.Terminal, <-chan error) {
 	term := ptytest.Open(t, 120, 36)
 	connect := func(opt *tui.Options, dir string) {
 		opt.Dial = api.Console{Dir: dir}.Dial
-		opt.ParseFilter = peerfilter.ForDashboard
+		opt.ParseFilter = api.DashboardFilter
 		opt.ASCII = false
 	}
 	d := &demo{a: cli.NewApp(term.Inner, term.Inner, io.Discard, nil), net: net, size: 2, connect: connect}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -76,7 +75,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	}
 	all := c.Flags().Bool("all", false, "check every server-mode member of the network")
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		switch {
 		case *all && a.On != "":

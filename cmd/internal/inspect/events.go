@@ -8,7 +8,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -31,7 +30,7 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
 	follow := c.Flags().Bool("follow", false, "stream new events as they occur")
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {

@@ -11,8 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -32,7 +30,7 @@ command then says so.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {
@@ -99,16 +97,16 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	pick := c.Flags().String("pick", config.PickOrder,
 		"peer selection policy: order (virtual query order) or near (nearest first)")
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	cli.MustComplete(c, "service", completeService(a))
-	cli.MustComplete(c, "filter", complete.TagFilter(a))
+	cli.MustComplete(c, "filter", api.CompleteTagFilter(a))
 	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkOrderFlags(*pick, *limit, *service); err != nil {
 			return err
 		}
-		filters, err := peerfilter.ParseTags(*tags)
+		filters, err := api.ParseTagFilters(*tags)
 		if err != nil {
 			return err
 		}
@@ -118,7 +116,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 
-		p.Peers = peerfilter.Select(p.Peers, filters)
+		p.Peers = api.SelectPeers(p.Peers, filters)
 		places := p.Order
 		if len(filters) > 0 {
 			places = p.Only(func(api.PeerView) bool { return true }) // p.Peers is already filtered
@@ -183,7 +181,7 @@ var orderListing = cli.Listing[api.PlaceView]{
 func completeService(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		named := func(p api.PeerView) []string { return slices.Concat(p.Serves, p.Services) }
-		return complete.ServicesOfPeers(c.Context(), a, named), cobra.ShellCompDirectiveNoFileComp
+		return api.ServicesOfPeers(c.Context(), a, named), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

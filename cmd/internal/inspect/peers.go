@@ -12,8 +12,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -88,7 +86,7 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	}
 
 	filters := c.Flags().StringArrayP("filter", "f", nil,
-		"filter by KEY:VALUE (repeatable); keys: "+strings.Join(cli.KeysOf(peerfilter.Keys), ", "))
+		"filter by KEY:VALUE (repeatable); keys: "+strings.Join(cli.KeysOf(api.FilterKeys), ", "))
 	sort := c.Flags().StringP("sort", "s", "name",
 		"comma-separated sort keys (prefix a key with - to reverse): "+strings.Join(cli.KeysOf(comparers), ", "))
 	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
@@ -97,8 +95,8 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	admitted := c.Flags().Bool("admitted", false, "list every known member, including absent ones")
 	allowEmpty := c.Flags().Bool("allow-empty", false, "exit with status 0 instead of 5 if no peers match the filter")
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
-	cli.MustComplete(c, "filter", complete.Filter(a))
+	api.OnFlag(a, c)
+	cli.MustComplete(c, "filter", api.CompleteFilter(a))
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -165,7 +163,7 @@ func (m peersMode) check(c *cobra.Command) error {
 
 // A peerChoice selects and orders the peers to print.
 type peerChoice struct {
-	filters   []peerfilter.Filter
+	filters   []api.PeerFilter
 	compare   func(a, b api.PeerView) int
 	listing   cli.Listing[api.PeerView]
 	mustMatch bool // an empty result is an error
@@ -175,7 +173,7 @@ type peerChoice struct {
 func parseChoice(filters []string, sort string) (peerChoice, error) {
 	choice := peerChoice{listing: listingSortedBy(sort)}
 	for _, text := range filters {
-		f, err := peerfilter.Parse(text)
+		f, err := api.ParseFilter(text)
 		if err != nil {
 			return peerChoice{}, err
 		}
@@ -218,7 +216,7 @@ func (c peerChoice) write(w io.Writer, f string, p api.Picture, peers []api.Peer
 
 // of returns the peers that match the filters, in sorted order.
 func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
-	chosen := peerfilter.Select(peers, c.filters)
+	chosen := api.SelectPeers(peers, c.filters)
 	slices.SortStableFunc(chosen, c.compare)
 	return chosen
 }

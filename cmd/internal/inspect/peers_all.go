@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -18,7 +17,7 @@ import (
 func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice) error {
 	req := &adminpb.MembersRequest{Tags: map[string]string{}}
 	for _, term := range choice.filters { // members apply exact tag filters themselves, which keeps the result small
-		if key, value, exact := strings.Cut(term.Value, "="); exact && term.Key == peerfilter.TagKey {
+		if key, value, exact := strings.Cut(term.Value, "="); exact && term.Key == api.TagFilterKey {
 			req.Tags[key] = value
 		}
 	}
@@ -46,7 +45,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return err
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
-	case len(rolesUnknown) > 0 && (peerfilter.UsesRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
+	case len(rolesUnknown) > 0 && (api.FiltersUseRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
 		return &cli.Failure{
 			Why:  fmt.Errorf("cannot verify the roles of %s: no member reported their admissions", cli.ListFirst(rolesUnknown)),
 			Code: cli.ExitUnreachable,

@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/host"
 )
 
@@ -31,7 +30,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 3 if the pee
 or 5 if it is not found.`,
 		Example:           "  g2g ping node-b\n  g2g ping node-b -c 100 -o json | jq .median_ms",
 		Args:              cli.ExactArgs(1, "PEER"),
-		ValidArgsFunction: complete.Peers(a),
+		ValidArgsFunction: api.CompletePeers(a),
 	}
 
 	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("number of pings to send (1 to %d)", maxPings))

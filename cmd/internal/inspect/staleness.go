@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 // NewStalenessCommand returns the staleness command.
@@ -42,7 +41,7 @@ Below the table, a line for each dead peer says why it is dead.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {

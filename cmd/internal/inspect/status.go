@@ -1,6 +1,6 @@
-// Package inspect implements the commands that show what a running node knows about itself and its
-// peers: status, peers, groups, order, why, staleness, ping, events and wait. None of them changes
-// the node's settings or the membership.
+// Package inspect implements the commands that show what a running node knows about itself and its peers: status,
+// peers, groups, order, why, staleness, ping, events, wait, cert and top. Apart from "cert rotate", none changes the node.
+// Package tui draws the dashboard.
 package inspect
 
 import (
@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -32,7 +31,7 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		p, err := node.Picture(ctx)
 		if err != nil {

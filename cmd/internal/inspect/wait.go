@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 const waitLong = `Waits until the local node is running and all the given conditions are true from its point of view.
@@ -104,6 +103,6 @@ func completeCondition(a *cli.App) cobra.CompletionFunc {
 		if name, _, ok := strings.Cut(rest, "="); ok {
 			return cli.WithPrefix(api.SubjectPeer+":"+name+"=", append(slices.Clone(api.States), api.Unreachable)), cobra.ShellCompDirectiveNoFileComp
 		}
-		return complete.PeerNames(c.Context(), a, api.SubjectPeer+":", rest), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return api.PeerCompletions(c.Context(), a, api.SubjectPeer+":", rest), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -109,10 +108,10 @@ With --on, no test is run. For a service, the command shows what that member has
 with status 3.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples\n  g2g why postgres",
 		Args:              cli.ExactArgs(1, "PEER"),
-		ValidArgsFunction: complete.Peers(a),
+		ValidArgsFunction: api.CompletePeers(a),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		if *service || api.IsWildcard(args[0]) || isCapitalizedService(ctx, node, args[0]) {

@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -39,7 +39,7 @@ var stepOfCause = map[health.Cause]string{
 // isCapitalizedService reports whether text has capitals and is the exact name of a service that the node knows. That service
 // takes precedence over a peer whose name differs from it only in case.
 func isCapitalizedService(ctx context.Context, node *api.Client, text string) bool {
-	if spelling.FoldName(text) == text {
+	if naming.FoldName(text) == text {
 		return false
 	}
 	p, _ := node.Picture(ctx) // the lookup of the peer reports any error

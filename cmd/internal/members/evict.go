@@ -10,9 +10,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -69,7 +68,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes
   g2g evict node-a --founder-key /media/key/founder.key`,
 		Args:              evictArguments,
-		ValidArgsFunction: complete.Peers(a),
+		ValidArgsFunction: api.CompletePeers(a),
 	}
 
 	var e eviction
@@ -223,7 +222,7 @@ func (e eviction) checkConfirmation(typed string, names []string) error {
 // isAmong reports whether typed is one of the target's names. The ID of a token must match in case too.
 func (e eviction) isAmong(typed string, names []string) bool {
 	if e.token == "" {
-		typed = spelling.FoldName(typed)
+		typed = naming.FoldName(typed)
 	}
 	return slices.Contains(names, typed)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 // NewForgetCommand returns the forget command.
@@ -95,9 +94,9 @@ func completeForgettable(a *cli.App) cobra.CompletionFunc {
 	return func(
 		c *cobra.Command, args []string, typed string,
 	) (names []cobra.Completion, _ cobra.ShellCompDirective) {
-		for _, p := range complete.Snapshot(c.Context(), a).Peers {
+		for _, p := range api.CompletionSnapshot(c.Context(), a).Peers {
 			if len(args) == 0 && (p.State == api.StateDead || p.State == api.StateLeft) {
-				names = append(names, cobra.CompletionWithDesc(complete.AsTyped(p.Name, typed), p.State))
+				names = append(names, cobra.CompletionWithDesc(api.AsTyped(p.Name, typed), p.State))
 			}
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp

@@ -10,7 +10,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -64,8 +63,8 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&n.Standing, "standing", false, "issue a reusable token that works even while this node is offline")
 	c.Flags().StringSliceVar(&n.Roles, "role", nil, "role to give to the nodes that join (repeatable)")
 	c.Flags().StringSliceVar(&n.MayGrant, "may-grant", nil, "role that the nodes that join may grant (repeatable; '*' for all)")
-	cli.MustComplete(c, "role", complete.Roles(a))
-	cli.MustComplete(c, "may-grant", complete.Roles(a))
+	cli.MustComplete(c, "role", api.CompleteRoles(a))
+	cli.MustComplete(c, "may-grant", api.CompleteRoles(a))
 	keyFile := local.FounderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 const rolesHelp = `Lists the members and tokens that hold roles or may grant them, and who granted that. A role is a
@@ -42,7 +41,7 @@ func NewRolesCommand(a *cli.App) *cobra.Command {
 		Long:              rolesHelp,
 		Example:           "  g2g roles\n  g2g roles db-1\n  g2g roles set db-1 db backup",
 		Args:              cli.ExactArgs(0, "PEER"),
-		ValidArgsFunction: complete.Peers(a),
+		ValidArgsFunction: api.CompletePeers(a),
 	}
 	c.AddCommand(rolesSetCommand(a))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -66,12 +65,12 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 	r.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 
 	cli.MustComplete(c, "token", completeTokens(a))
-	cli.MustComplete(c, "may-grant", complete.Roles(a))
+	cli.MustComplete(c, "may-grant", api.CompleteRoles(a))
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) == 0 && r.token == "" {
-			return complete.Peers(a)(c, args, typed)
+			return api.CompletePeers(a)(c, args, typed)
 		}
-		return complete.Roles(a)(c, args, typed)
+		return api.CompleteRoles(a)(c, args, typed)
 	}
 
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 // NewTokenCommand returns the token command.
@@ -97,7 +96,7 @@ func nominationUsers(n api.NominationView) string {
 
 // completeTokens completes the IDs of the tokens that the node knows.
 func completeTokens(a *cli.App) cobra.CompletionFunc {
-	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (ids []cobra.Completion, err error) {
+	return api.CompleteFromNode(a, func(ctx context.Context, node *api.Client) (ids []cobra.Completion, err error) {
 		all, err := node.Nominations(ctx)
 		for _, n := range all {
 			ids = append(ids, cobra.CompletionWithDesc(n.TokenID, n.Mode+" "+n.Label))

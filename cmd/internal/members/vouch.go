@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -106,11 +105,11 @@ func completeEvicted(a *cli.App) cobra.CompletionFunc {
 			records, err := node.Revocations(ctx)
 			for _, r := range records {
 				if r.Evicts() && r.ID != "" {
-					names = append(names, cobra.CompletionWithDesc(complete.AsTyped(r.Label(), typed), r.Reason))
+					names = append(names, cobra.CompletionWithDesc(api.AsTyped(r.Label(), typed), r.Reason))
 				}
 			}
 			return names, err
 		}
-		return complete.FromNode(a, list)(c, args, typed)
+		return api.CompleteFromNode(a, list)(c, args, typed)
 	}
 }

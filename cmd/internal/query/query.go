@@ -12,8 +12,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -83,7 +81,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	tags := c.Flags().StringArrayP("filter", "f", nil,
 		"request answers only from nodes that match tag:KEY=VALUE (repeatable)")
 	f := cli.Output(c, cli.AsTable, asText, cli.AsJSON, cli.AsLines, cli.AsName)
-	cli.MustComplete(c, "filter", complete.TagFilter(a))
+	cli.MustComplete(c, "filter", api.CompleteTagFilter(a))
 
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		switch {
@@ -131,13 +129,13 @@ func readPayload(ctx context.Context, a *cli.App, argument string, limit int64) 
 
 // exactTags returns the tags that a node must have to match the filters.
 func exactTags(texts []string) (map[string]string, error) {
-	filters, err := peerfilter.ParseTags(texts)
+	filters, err := api.ParseTagFilters(texts)
 	if err != nil {
 		return nil, err
 	}
 	tags := map[string]string{}
 	for _, f := range filters {
-		if f.Key == peerfilter.RoleKey {
+		if f.Key == api.RoleFilterKey {
 			return nil, cli.WrongUsage("a query cannot select by role, because each node decides itself whether it matches",
 				"list the members that hold it with g2g peers --all --filter role:"+f.Value)
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/inspect"
 	"github.com/g2g-net/g2g/cmd/internal/members"
-	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/cmd/internal/settings"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -19,7 +18,7 @@ type console struct {
 	settings.TagEditor
 }
 
-// connectDashboard points a dashboard at the node in dir. Packages top and demo receive it as an
+// connectDashboard points a dashboard at the node in dir. Packages inspect and demo receive it as an
 // argument, so that they need not import other commands.
 func connectDashboard(opt *tui.Options, dir string) {
 	c := api.Console{Dir: dir}
@@ -28,7 +27,7 @@ func connectDashboard(opt *tui.Options, dir string) {
 	}
 	opt.Name = dir
 	opt.Dial = c.Dial
-	opt.ParseFilter = peerfilter.ForDashboard
+	opt.ParseFilter = api.DashboardFilter
 	opt.Console = console{inspect.Explainer{Console: c}, members.Actions{Console: c}, settings.TagEditor{Console: c}}
 	opt.Inspect = func(ctx context.Context, member string) (*tui.Viewpoint, error) {
 		remote, localName, err := c.Inspect(ctx, member)

@@ -7,14 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/g2g-net/g2g/cmd/internal/backup"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
-	"github.com/g2g-net/g2g/cmd/internal/certs"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/data"
 	"github.com/g2g-net/g2g/cmd/internal/demo"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
-	"github.com/g2g-net/g2g/cmd/internal/generate"
 	"github.com/g2g-net/g2g/cmd/internal/inspect"
 	"github.com/g2g-net/g2g/cmd/internal/members"
 	"github.com/g2g-net/g2g/cmd/internal/query"
@@ -23,7 +20,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/settings"
 	"github.com/g2g-net/g2g/cmd/internal/setup"
 	"github.com/g2g-net/g2g/cmd/internal/sim"
-	"github.com/g2g-net/g2g/cmd/internal/top"
 )
 
 // On Windows, Cobra would refuse to run if Explorer started the process, as it does for a shortcut.
@@ -145,7 +141,7 @@ func (a *App) sections() []section {
 			{name: "join", build: setup.NewJoinCommand},
 			{name: "peers", build: inspect.NewPeersCommand, smallHeap: true},
 			{name: "status", build: inspect.NewStatusCommand, smallHeap: true},
-			{name: "top", build: func(app *cli.App) *cobra.Command { return top.NewCommand(app, connectDashboard) }},
+			{name: "top", build: func(app *cli.App) *cobra.Command { return inspect.NewTopCommand(app, connectDashboard) }},
 			{name: "route", build: routes.NewRouteCommand},
 			{name: "forward", build: routes.NewForwardCommand},
 			{name: "doctor", build: doctor.NewCommand},
@@ -157,7 +153,7 @@ func (a *App) sections() []section {
 			{name: "vouch", build: members.NewVouchCommand},
 			{name: "forget", build: members.NewForgetCommand},
 			{name: "founder-key", build: members.NewFounderKeyCommand},
-			{name: "cert", build: certs.NewCommand},
+			{name: "cert", build: inspect.NewCertCommand},
 		}},
 		{"This node", []command{
 			{name: "config", build: settings.NewConfigCommand},
@@ -166,9 +162,9 @@ func (a *App) sections() []section {
 			{name: "tags", build: settings.NewTagsCommand},
 			{name: "seeds", build: settings.NewSeedsCommand},
 			{name: "leave", build: setup.NewLeaveCommand},
-			{name: "backup", build: backup.NewBackupCommand},
-			{name: "restore", build: backup.NewRestoreCommand},
-			{name: "generate", build: func(app *cli.App) *cobra.Command { return generate.NewCommand(app, a.templates) }},
+			{name: "backup", build: setup.NewBackupCommand},
+			{name: "restore", build: setup.NewRestoreCommand},
+			{name: "generate", build: func(app *cli.App) *cobra.Command { return setup.NewGenerateCommand(app, a.templates) }},
 		}},
 		{"Services, messages and data", []command{
 			{name: "catalog", build: routes.NewCatalogCommand, smallHeap: true},

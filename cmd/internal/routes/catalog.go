@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -45,7 +44,7 @@ Exits with status 3 if some members could not be queried.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var want pki.Selector
 		if len(args) > 0 {

@@ -18,7 +18,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -46,9 +45,9 @@ whatever their tags. If there are no such forwards, it exits with status 2.`,
 		Args:    cli.ExactArgs(1, "SERVICE", "PEER"),
 		ValidArgsFunction: func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) > 0 {
-				return complete.Peers(a)(c, args, typed)
+				return api.CompletePeers(a)(c, args, typed)
 			}
-			return complete.ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves }), cobra.ShellCompDirectiveNoFileComp
+			return api.ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves }), cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(c *cobra.Command, args []string) error {
 			hangup, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -197,7 +196,7 @@ ALLOW shows members by name, or by ID with -o wide.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		p, err := node.Picture(ctx)
 		if err != nil {

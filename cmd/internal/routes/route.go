@@ -17,7 +17,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -159,7 +158,7 @@ HOLD appears if a route has --hold, and SOURCE says member if it has --member-ad
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	complete.OnFlag(a, c)
+	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		p, err := node.Picture(ctx)
 		if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -203,7 +202,7 @@ func ago(t *time.Time, now time.Time) string {
 
 // completeAdded completes the seed addresses that can be removed. It ignores errors and timeouts.
 func completeAdded(a *cli.App) cobra.CompletionFunc {
-	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (added []cobra.Completion, err error) {
+	return api.CompleteFromNode(a, func(ctx context.Context, node *api.Client) (added []cobra.Completion, err error) {
 		services, err := node.Services(ctx)
 		for _, s := range services {
 			if s.Origin == api.OriginAdded {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/tui"
@@ -201,7 +200,7 @@ var tagListing = cli.Listing[api.TagView]{
 
 // completeTags offers the keys of the node's tags.
 func completeTags(a *cli.App) cobra.CompletionFunc {
-	keys := complete.FromNode(a, func(ctx context.Context, node *api.Client) ([]cobra.Completion, error) {
+	keys := api.CompleteFromNode(a, func(ctx context.Context, node *api.Client) ([]cobra.Completion, error) {
 		tags, err := node.ChangeTags(ctx, nil, nil)
 		return cli.Map(tags, func(t api.TagView) cobra.Completion { return cobra.CompletionWithDesc(t.Key, t.Value) }), err
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -133,7 +133,7 @@ func (f settingFlag) canonical() string {
 	case f.key.Type == config.Address, f.key.Type == config.Addresses:
 		return strings.Join(cli.Map(f.values, pki.CleanAddress), ",")
 	case f.key.Path == "name":
-		return spelling.FoldName(f.values[0])
+		return naming.FoldName(f.values[0])
 	}
 	return strings.Join(f.values, ",")
 }

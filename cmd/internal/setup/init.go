@@ -1,6 +1,6 @@
-// Package setup implements g2g init, join and leave, which give the local node a network and stop
-// it. It starts a node only for the duration of a join; package serve runs one. Admitting other
-// nodes belongs to package members.
+// Package setup implements the commands that install and maintain the local node: init, join, leave, restart, backup,
+// restore and generate. It starts a node only for the duration of a join; package serve runs one. Admitting other
+// nodes belongs to package members, and the format of backups to node/store.
 package setup
 
 import (

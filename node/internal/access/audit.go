@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -39,10 +38,10 @@ type Verdict struct {
 
 // A TokenStatus is what revocation records and admission chains show about a token.
 type TokenStatus struct {
-	Roles     roles.Result // that its members get, unless a grant names their chains
-	RevokedAt int64        // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
-	Ends      int64        // when its remaining members expire, in Unix seconds; 0 if not known or never
-	Members   int          // the known members whose membership comes from a standing token
+	Roles     records.HeldRoles // that its members get, unless a grant names their chains
+	RevokedAt int64             // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
+	Ends      int64             // when its remaining members expire, in Unix seconds; 0 if not known or never
+	Members   int               // the known members whose membership comes from a standing token
 }
 
 // An Audit describes the effect of all revocation records.
@@ -60,7 +59,7 @@ type Audit struct {
 
 // isRevoked reports whether any record evicts s, whether or not its signer has the authority to.
 func (n *Network) isRevoked(s subject) bool {
-	return slices.ContainsFunc(n.about[s], func(r rulings.Sealed) bool { return r.Out })
+	return slices.ContainsFunc(n.about[s], func(r records.SignedRevocation) bool { return r.Out })
 }
 
 // Revoked returns the ID prefixes of the nodes and tokens that records evict, newest first.
@@ -159,7 +158,7 @@ func (n *Network) evictedBy() map[recordKey][]string {
 }
 
 // verdict returns the effect of a record that evicts its subject. It leaves the members that the record evicts to the caller.
-func (n *Network) verdict(s rulings.Sealed) Verdict {
+func (n *Network) verdict(s records.SignedRevocation) Verdict {
 	v := Verdict{Ruling: s.Ruling}
 	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
 	if signerEvicted && !n.isCovered(s) {
@@ -176,7 +175,7 @@ func (n *Network) verdict(s rulings.Sealed) Verdict {
 }
 
 // status returns the status of an eviction that has not ended with its signer, and the reason if that status is Void.
-func (n *Network) status(s rulings.Sealed, signerEvicted bool) (status Status, whyVoid string) {
+func (n *Network) status(s records.SignedRevocation, signerEvicted bool) (status Status, whyVoid string) {
 	links := n.bySubject[subjectOf(s.Ruling)]
 	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Ruling) {
 		return Superseded, ""

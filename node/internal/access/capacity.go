@@ -9,8 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -95,9 +93,9 @@ func (n *Network) chainOf(signer pki.Key) (c pki.Chain) {
 }
 
 // asSigned returns planned records in the form that a table holds, without their signatures.
-func (n *Network) asSigned(planned []pki.Ruling) []rulings.Sealed {
-	return lists.Map(planned, func(r pki.Ruling) rulings.Sealed {
-		return rulings.Sealed{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}, Chain: n.chainOf(r.Sealer)}
+func (n *Network) asSigned(planned []pki.Ruling) []records.SignedRevocation {
+	return lists.Map(planned, func(r pki.Ruling) records.SignedRevocation {
+		return records.SignedRevocation{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}, Chain: n.chainOf(r.Sealer)}
 	})
 }
 
@@ -105,11 +103,11 @@ func (n *Network) asSigned(planned []pki.Ruling) []rulings.Sealed {
 // evicted signers, so those do not count as used. If the table may drop them, rulingUsage also names the members that
 // would then regain access.
 func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
-	u = n.newUsage("revocation records", rulings.Max)
-	all := lists.Filter(n.Existing, func(s rulings.Sealed) bool { return !slices.ContainsFunc(added, sameAs(s.Ruling)) })
+	u = n.newUsage("revocation records", records.MaxRevocations)
+	all := lists.Filter(n.Existing, func(s records.SignedRevocation) bool { return !slices.ContainsFunc(added, sameAs(s.Ruling)) })
 	all = append(all, n.asSigned(added)...)
 	set := n.with(added...)
-	ofValidSigners := lists.Filter(all, func(s rulings.Sealed) bool { _, err := set.Judge(s.Chain); return err == nil })
+	ofValidSigners := lists.Filter(all, func(s records.SignedRevocation) bool { _, err := set.Judge(s.Chain); return err == nil })
 	var remaining []pki.Ruling
 	for _, s := range ofValidSigners {
 		u.bySigner[s.Sealer]++
@@ -147,12 +145,12 @@ func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
 
 // slots returns how much of a table the records fill, in records: their number, or their total size divided by the
 // space per record, whichever is larger.
-func slots(list []rulings.Sealed) float64 {
+func slots(list []records.SignedRevocation) float64 {
 	size := 0
 	for _, s := range list {
 		size += s.Size()
 	}
-	return max(float64(len(list)), float64(size)/(rulings.MaxBytes/rulings.Max))
+	return max(float64(len(list)), float64(size)/(records.MaxRevocationBytes/records.MaxRevocations))
 }
 
 const grantsNoun = "grants"
@@ -160,9 +158,9 @@ const grantsNoun = "grants"
 // grantUsage counts the grants in a set that can affect a member's roles. With includeDormant, it also counts the
 // grants of members whose right to grant has been taken away, because those grants count again if the right is
 // restored.
-func (n *Network) grantUsage(set *roles.Set, includeDormant bool) usage {
-	u := n.newUsage(grantsNoun, roles.Max)
-	signers := map[pki.Key]roles.Signed{} // the newest grant of each
+func (n *Network) grantUsage(set *records.GrantSet, includeDormant bool) usage {
+	u := n.newUsage(grantsNoun, records.MaxGrants)
+	signers := map[pki.Key]records.SignedGrant{} // the newest grant of each
 	for _, g := range set.All() {
 		u.bySigner[g.Signer]++
 		if u.bySigner[g.Signer] == 1 {
@@ -238,7 +236,7 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 		return nil
 	}
 
-	table := rulings.New(pki.Key{}, p.Existing)
+	table := records.NewRevocationTable(pki.Key{}, p.Existing)
 	table.Limit = p.TableLimit
 	dropped, err := table.Displaces(p.Now, p.asSigned(p.Rulings))
 	if err != nil {
@@ -246,7 +244,9 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 	}
 	if len(dropped) > 0 {
 		p.warn("to free space, members drop these records of evicted signers, which a vouch for the signer will not restore: %s",
-			listFirst(lists.Map(dropped, func(s rulings.Sealed) string { return p.subjectLabel(s.Ruling) + " by " + p.label(s.Sealer.ID()) })))
+			listFirst(lists.Map(dropped, func(s records.SignedRevocation) string {
+				return p.subjectLabel(s.Ruling) + " by " + p.label(s.Sealer.ID())
+			})))
 	}
 	return nil
 }
@@ -269,7 +269,7 @@ func (p *planner) checkReturningSigners(full bool) error {
 	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
 		displaced := 0 // about one for each record since its eviction
 		if eviction, ok := errors.AsType[*pki.Eviction](l.denied); ok && after.mayDrop() {
-			displaced = lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Version >= eviction.Ruling.Version })
+			displaced = lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Version >= eviction.Ruling.Version })
 		}
 		if full || p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
 			return fmt.Errorf("%w: the records that %s signed may no longer fit; have it join again with a new data directory", records.ErrFull, p.label(l.id))

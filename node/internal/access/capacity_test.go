@@ -12,9 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -57,8 +55,8 @@ func wantText(t *testing.T, got any, parts ...string) {
 type smallWorld struct {
 	*world
 	choose            *rand.Rand
-	evictions         *rulings.Table
-	grants            *roles.Table
+	evictions         *records.RevocationTable
+	grants            *records.GrantTable
 	refusals, dropped int
 }
 
@@ -71,8 +69,8 @@ func TestFullTablesChangeNoAccess(t *testing.T) {
 	for seed := range uint64(3) {
 		w, _ := newWorld(t)
 		w.addRoot("second root")
-		s := &smallWorld{world: w, choose: rand.New(rand.NewPCG(seed, 75)), evictions: rulings.New(pki.Key{}, nil)}
-		s.grants = roles.New(pki.Key{}, s.evictions, nil)
+		s := &smallWorld{world: w, choose: rand.New(rand.NewPCG(seed, 75)), evictions: records.NewRevocationTable(pki.Key{}, nil)}
+		s.grants = records.NewGrantTable(pki.Key{}, s.evictions, nil)
 		s.TableLimit, s.evictions.Limit, s.grants.Limit = 32, 32, 32
 		for step := 0; step < 100 && !t.Failed(); step++ {
 			s.step()
@@ -138,8 +136,8 @@ func (s *smallWorld) apply(plans ...Plan) {
 		want, wantRoles := n.with(plan.Rulings...), n.Granted.With(n.with(plan.Rulings...), plan.Unsigned()...)
 		s.evictions.Take(s.Now, n.asSigned(plan.Rulings))
 		s.grants.Refresh()
-		s.grants.Take(s.Now, lists.Map(plan.Unsigned(), func(g pki.Grant) roles.Signed {
-			return roles.Signed{Grant: g, SignerChain: n.chainOf(g.Signer)}
+		s.grants.Take(s.Now, lists.Map(plan.Unsigned(), func(g pki.Grant) records.SignedGrant {
+			return records.SignedGrant{Grant: g, SignerChain: n.chainOf(g.Signer)}
 		}), false)
 		s.dropped += len(s.Existing) + len(plan.Rulings) - len(s.evictions.All())
 		s.Existing, s.Granted = s.evictions.All(), s.grants.Set()
@@ -184,7 +182,7 @@ func TestSignersLeaveHeadroomForEvictions(t *testing.T) {
 func TestLargeRecordsCountByTheirSize(t *testing.T) {
 	w, root := newWorld(t)
 	for i := range 900 {
-		w.Existing = append(w.Existing, rulings.Sealed{
+		w.Existing = append(w.Existing, records.SignedRevocation{
 			Ruling:    pki.Ruling{Sealer: root.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}},
 			Statement: pki.Envelope{Payload: make([]byte, 4096)}, Chain: root.chain,
 		})
@@ -239,7 +237,7 @@ func TestSignerIsNotReinstatedIfItsRecordsNoLongerFit(t *testing.T) {
 
 	// Remove the 23 newer records, and mark the grants of ops as dropped instead.
 	w.Existing = w.Existing[23:]
-	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), []roles.Signed{{Grant: pki.Grant{Signer: ops.Key()}, Dropped: true}}).Set()
+	w.Granted = records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, w.Existing), []records.SignedGrant{{Grant: pki.Grant{Signer: ops.Key()}, Dropped: true}}).Set()
 	_, err = w.try(root, vouchFor(ops))
 	wantText(t, err, "may no longer fit")
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -43,14 +43,14 @@ func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 // records are void, so keeping or reinstating its descendants would otherwise restore the nodes and tokens that it
 // evicted. A link is opened if the plan keeps or reinstates it. Only the records that pass the filter and may apply
 // below an opened link are added. The other evictions of IDs are left to carryByID.
-func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
+func (p *planner) carryOver(evicted pki.ID, filter func(records.SignedRevocation) bool, opened func(*link) bool) error {
 	after := p.after()
 	openNames := p.openBranches(evicted, opened)
 
 	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
 	// out if no branch stays open that could contain the subjects.
 	skipUnknown := (len(openNames) == 0 || p.req.Force) &&
-		lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Sealer.ID() == evicted }) > maxCarried
+		lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Sealer.ID() == evicted }) > maxCarried
 	if skipUnknown && len(openNames) > 0 {
 		p.warn("this drops the records of %s about IDs and tokens that no member knows; any that joined through these regain access: %s",
 			p.label(evicted), listFirst(openNames))
@@ -128,7 +128,7 @@ func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names [
 }
 
 // appliesBelow reports whether s may decide on a known chain that continues from an opened link, or on an unknown one.
-func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
+func (p *planner) appliesBelow(s records.SignedRevocation, opened func(*link) bool) bool {
 	links := p.bySubject[subjectOf(s.Ruling)]
 	if len(links) == 0 {
 		return true
@@ -150,9 +150,9 @@ func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 
 // isCovered reports whether s decides nothing, because a higher signer evicts the same subject, and either evicts or
 // vouches for every member that s evicts.
-func (n *Network) isCovered(s rulings.Sealed) bool {
+func (n *Network) isCovered(s records.SignedRevocation) bool {
 	signer := n.byChain[s.Chain.Hash()]
-	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(higher rulings.Sealed) bool {
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(higher records.SignedRevocation) bool {
 		return higher.Out && n.hasAuthority(higher.Sealer, signer) && !n.keepsEvicted(higher.Ruling, s.Ruling)
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -64,12 +64,12 @@ func (p *planner) carryGrants() {
 		if !p.keepsAccess(rulingsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
 			was = p.decision(grantsIgnoringEvictions, l)
 			if p.signedWhileEvicted(was) {
-				was.Effect = roles.Result{}
+				was.Effect = records.HeldRoles{}
 			}
 		}
 
-		wasInEffect := was.Decides && was.Why != roles.SignerEvicted
-		staysInEffect := was.Signer == is.Signer && is.Why != roles.SignerEvicted
+		wasInEffect := was.Decides && was.Why != records.GrantSignerEvicted
+		staysInEffect := was.Signer == is.Signer && is.Why != records.GrantSignerEvicted
 		if !wasInEffect || staysInEffect {
 			continue
 		}
@@ -82,9 +82,9 @@ func (p *planner) carryGrants() {
 }
 
 // signedWhileEvicted reports whether a verdict gives roles by a grant that is dated after its signer's eviction.
-func (n *Network) signedWhileEvicted(v roles.Verdict) bool {
+func (n *Network) signedWhileEvicted(v records.GrantVerdict) bool {
 	at := n.EvictedAt(v.Signer.ID())
-	return v.Effect != roles.Result{} && !at.IsZero() && v.Version >= pki.Ruling{}.Next(at)
+	return v.Effect != records.HeldRoles{} && !at.IsZero() && v.Version >= pki.Ruling{}.Next(at)
 }
 
 // maxWarnings is the number of warnings after which a plan names no more members.

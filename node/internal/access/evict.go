@@ -7,8 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -101,7 +100,7 @@ func (n *Network) findToken(req Request) (pki.TokenID, error) {
 		consider(l.token, l.standing)
 	}
 	if len(found) != 1 {
-		return pki.TokenID{}, fmt.Errorf("token %.32q: %w", req.Token, tokens.NoMatch(len(found)))
+		return pki.TokenID{}, fmt.Errorf("token %.32q: %w", req.Token, records.NoTokenMatch(len(found)))
 	}
 	return found[0], nil
 }
@@ -110,15 +109,15 @@ func (n *Network) findToken(req Request) (pki.TokenID, error) {
 // record that the signer can trust, or else one with only the token's ID. It fails unless the signer has authority over
 // the token.
 func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
-	var statements []rulings.Sealed
+	var statements []records.SignedRevocation
 	for _, n := range p.Nominations {
 		if n.TokenID() == id {
-			statements = append(statements, rulings.Sealed{Ruling: pki.Ruling{Sealer: n.Nominator, Token: id, Name: n.Label}})
+			statements = append(statements, records.SignedRevocation{Ruling: pki.Ruling{Sealer: n.Nominator, Token: id, Name: n.Label}})
 		}
 	}
 	statements = append(statements, p.about[subject{token: id}]...)
 
-	trustedIndex := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
+	trustedIndex := slices.IndexFunc(statements, func(s records.SignedRevocation) bool {
 		if p.signer == p.Founder || s.Sealer == p.signer {
 			return true
 		}
@@ -188,7 +187,9 @@ func (p *planner) revoke(r pki.Ruling) error {
 
 	// Kept descendants must not restore what the evicted member itself has evicted, so its records are signed again.
 	after := p.after()
-	inEffect := func(s rulings.Sealed) bool { return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()]) }
+	inEffect := func(s records.SignedRevocation) bool {
+		return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()])
+	}
 	err := p.carryOver(r.Node, inEffect, func(l *link) bool { return p.allows(after, l) })
 	p.moveToEnd(p.planned(subjectOf(r))) // so that no peer applies it before the carried records
 	return err

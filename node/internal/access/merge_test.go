@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -20,7 +20,7 @@ type removal struct {
 	signer  *member
 	req     Request
 	text    string
-	records []rulings.Sealed
+	records []records.SignedRevocation
 	evicts  map[*member]pki.Ruling // with the record that decides
 }
 
@@ -68,7 +68,7 @@ func (w *world) evictions() map[*member]pki.Ruling {
 
 // merge has a node's table take the records of the removals, one removal after another.
 func (w *world) merge(removals ...*removal) {
-	table := rulings.New(pki.Key{}, w.Existing)
+	table := records.NewRevocationTable(pki.Key{}, w.Existing)
 	for _, rem := range removals {
 		table.Take(w.Now, rem.records)
 	}

@@ -18,10 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -29,10 +26,10 @@ import (
 type Facts struct {
 	Now         time.Time
 	Founder     pki.Key
-	Existing    []rulings.Sealed // the revocation records, newest first
-	Nominations []tokens.Sealed
-	Admissions  []admissions.Record
-	Granted     *roles.Set
+	Existing    []records.SignedRevocation // the revocation records, newest first
+	Nominations []records.SignedNomination
+	Admissions  []records.Admission
+	Granted     *records.GrantSet
 	Silent      []pki.ID // the members that seem to be running, but did not answer
 	TableLimit  int      // see gossip.Config
 }
@@ -47,7 +44,7 @@ func subjectOf(r pki.Ruling) subject { return subject{r.Node, r.Token} }
 
 // A link is a node of the admission tree: the admission of a member or of a standing token.
 type link struct {
-	admissions.Record
+	records.Admission
 	id       pki.ID
 	token    pki.TokenID
 	standing bool // the link admits the key of a standing token
@@ -85,7 +82,7 @@ type Network struct {
 	byChain   map[[sha256.Size]byte]*link
 	byPin     map[pki.ChainPin]*link
 	bySubject map[subject][]*link // for a standing token, only its own link
-	about     map[subject][]rulings.Sealed
+	about     map[subject][]records.SignedRevocation
 	history   *allow.History
 }
 
@@ -93,12 +90,12 @@ type Network struct {
 func New(f Facts) *Network {
 	n := &Network{
 		Facts: f, byChain: map[[sha256.Size]byte]*link{}, bySubject: map[subject][]*link{},
-		byPin: map[pki.ChainPin]*link{}, about: map[subject][]rulings.Sealed{},
+		byPin: map[pki.ChainPin]*link{}, about: map[subject][]records.SignedRevocation{},
 	}
 
 	for _, r := range f.Admissions {
 		l := n.insert(r.Chain)
-		l.Record = l.Merge(r)
+		l.Admission = l.Merge(r)
 	}
 	for _, s := range f.Existing {
 		n.about[subjectOf(s.Ruling)] = append(n.about[subjectOf(s.Ruling)], s)
@@ -125,7 +122,7 @@ func (n *Network) insert(c pki.Chain) *link {
 	if l := n.byChain[c.Hash()]; l != nil {
 		return l
 	}
-	l := &link{Record: admissions.Record{Chain: c}, id: c.Subject().ID()}
+	l := &link{Admission: records.Admission{Chain: c}, id: c.Subject().ID()}
 	l.token, l.standing = c.Token(c.Depth() - 1)
 	if c.Depth() > 1 {
 		l.parent = n.insert(c.Until(c.Depth() - 2))
@@ -190,7 +187,7 @@ func sameAs(r pki.Ruling) func(pki.Ruling) bool {
 
 // held returns a signer's record about a subject, or the zero record.
 func (n *Network) held(signer pki.Key, s subject) pki.Ruling {
-	return lists.Find(n.about[s], func(r rulings.Sealed) bool { return r.Sealer == signer }).Ruling
+	return lists.Find(n.about[s], func(r records.SignedRevocation) bool { return r.Sealer == signer }).Ruling
 }
 
 // hasAuthority reports whether the records of signer apply to l.
@@ -208,7 +205,7 @@ func (n *Network) current(id pki.ID) *link {
 	if len(links) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(links, func(a, b *link) int { return admissions.CompareUse(a.Record, b.Record) })
+	return slices.MaxFunc(links, func(a, b *link) int { return records.CompareUse(a.Admission, b.Admission) })
 }
 
 // Chain returns the chain that a known member uses.
@@ -311,8 +308,8 @@ type Member struct {
 	Ends          int64  // Unix seconds; 0 if the membership does not expire
 	Action        Action // set only in a Plan
 	EvictedAt     int64  // set if the member was evicted and has joined again; see allow.Member
-	Roles         roles.Result
-	RolesAfter    roles.Result // set only in a Plan
+	Roles         records.HeldRoles
+	RolesAfter    records.HeldRoles // set only in a Plan
 
 	former string // separated by spaces, which keeps Member comparable
 }
@@ -333,7 +330,7 @@ func (n *Network) member(l *link) Member {
 	for _, other := range n.bySubject[subject{node: l.id}] {
 		names = append(append(names, other.Former...), other.Name)
 	}
-	m.former = strings.Join(admissions.FormerNames(names, m.Name), " ")
+	m.former = strings.Join(records.FormerNames(names, m.Name), " ")
 	if l.denied == nil {
 		m.EvictedAt, m.Roles = n.history.EvictedAt(l.id, l.Chain), n.Granted.Of(l.Chain)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -27,10 +27,10 @@ func (n *Network) vouchesOf(r pki.Ruling) []pki.ChainPin {
 }
 
 // vouchedSince returns a test for the links for which an authority over the signer of s has vouched in a newer record.
-func (n *Network) vouchedSince(s rulings.Sealed) func(*link) bool {
+func (n *Network) vouchedSince(s records.SignedRevocation) func(*link) bool {
 	signer := n.byChain[s.Chain.Hash()]
 	return func(l *link) bool {
-		return signer != nil && slices.ContainsFunc(n.Existing, func(other rulings.Sealed) bool {
+		return signer != nil && slices.ContainsFunc(n.Existing, func(other records.SignedRevocation) bool {
 			vouches := slices.Contains(other.Kept[:other.Vouched], l.Chain.Pin())
 			return vouches && other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
 		})
@@ -91,7 +91,7 @@ func onlyKeeping(r pki.Ruling) pki.Ruling {
 
 // lowerSignerEvicts reports whether a member below the signer of r evicts the same subject without exempting a pin.
 func (n *Network) lowerSignerEvicts(r pki.Ruling, pin pki.ChainPin) bool {
-	return slices.ContainsFunc(n.about[subjectOf(r)], func(lower rulings.Sealed) bool {
+	return slices.ContainsFunc(n.about[subjectOf(r)], func(lower records.SignedRevocation) bool {
 		signer := n.byChain[lower.Chain.Hash()]
 		inForce := lower.Out && signer != nil && hasAccess(signer)
 		return inForce && n.hasAuthority(r.Sealer, signer) && !slices.Contains(lower.Kept, pin)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -78,7 +78,7 @@ func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 
 		// Evict b, and either keep c at once or vouch for it afterward.
 		if how == "keep, chain unknown" { // root has never seen stolen
-			w.Admissions = slices.DeleteFunc(w.Admissions, func(r admissions.Record) bool { return r.Name == "stolen" })
+			w.Admissions = slices.DeleteFunc(w.Admissions, func(r records.Admission) bool { return r.Name == "stolen" })
 		}
 		w.do(root, Request{Peer: b.ID(), KeepOthers: how != "vouch"})
 		if how == "vouch" {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -30,7 +30,7 @@ func (n *Network) EndOf(id pki.ID) End {
 	}
 
 	at := n.EvictedAt(id)
-	byRoot := func(s rulings.Sealed) bool { return s.Out && n.isRootOrFounder(s.Sealer) }
+	byRoot := func(s records.SignedRevocation) bool { return s.Out && n.isRootOrFounder(s.Sealer) }
 	hasProof := l != nil || slices.ContainsFunc(n.about[subject{node: id}], byRoot)
 	return End{At: at, Proven: hasProof && !at.IsZero()}
 }

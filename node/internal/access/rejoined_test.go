@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -117,7 +117,7 @@ func TestEvictionOfAChainThatWasNeverUsed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Admissions = append(w.Admissions, admissions.Record{Chain: forged})
+	w.Admissions = append(w.Admissions, records.Admission{Chain: forged})
 	w.store(rogue, pki.Ruling{Node: victim.ID(), Out: true, Version: 1})
 	if list := New(w.Facts).List(); list[2].Name != "victim" || list[2].EvictedAt != 0 {
 		t.Errorf("got %+v, want victim third and not evicted", list)

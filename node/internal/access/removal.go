@@ -3,8 +3,7 @@ package access
 import (
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -17,12 +16,12 @@ func (n *Network) OnlyAdds(grants []pki.Grant) bool {
 		return false
 	}
 
-	var before, after roles.Result
+	var before, after records.HeldRoles
 	switch g := grants[0]; {
 	case !g.Token.IsZero():
 		held := n.Granted.Held(g)
-		before = roles.Result{Roles: held.Roles, MayGrant: held.MayGrant}
-		after = roles.Result{Roles: g.Roles, MayGrant: g.MayGrant}
+		before = records.HeldRoles{Roles: held.Roles, MayGrant: held.MayGrant}
+		after = records.HeldRoles{Roles: g.Roles, MayGrant: g.MayGrant}
 	case n.byChain[g.Chain] != nil:
 		before, _ = n.explain(n.Granted, n.byChain[g.Chain])
 		after, _ = n.explain(n.Granted.With(n.with(), g), n.byChain[g.Chain])
@@ -32,7 +31,7 @@ func (n *Network) OnlyAdds(grants []pki.Grant) bool {
 
 // ConcernsOnlyIssuer reports whether r revokes a token that only issuer can redeem, and evicts none of its members.
 func (n *Network) ConcernsOnlyIssuer(r pki.Ruling, issuer pki.Key) bool {
-	issued := slices.ContainsFunc(n.Nominations, func(t tokens.Sealed) bool { return t.TokenID() == r.Token && t.Nominator == issuer })
+	issued := slices.ContainsFunc(n.Nominations, func(t records.SignedNomination) bool { return t.TokenID() == r.Token && t.Nominator == issuer })
 	if !issued {
 		return false
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -22,7 +22,7 @@ type RoleRequest struct {
 }
 
 // apply returns what a subject is to have instead of its current roles.
-func (r RoleRequest) apply(current roles.Result) roles.Result {
+func (r RoleRequest) apply(current records.HeldRoles) records.HeldRoles {
 	if !r.KeepRoles {
 		current.Roles = r.Roles
 	}
@@ -37,11 +37,11 @@ type Grant struct {
 	pki.Grant
 	By     pki.ID // zero for the founder key
 	ByName string
-	Why    roles.Reason
+	Why    records.GrantReason
 }
 
 // Describe adds the signer's name to a grant.
-func (n *Network) Describe(g pki.Grant, why roles.Reason) Grant {
+func (n *Network) Describe(g pki.Grant, why records.GrantReason) Grant {
 	if g.Signer == n.Founder {
 		return Grant{Grant: g, Why: why}
 	}
@@ -51,30 +51,30 @@ func (n *Network) Describe(g pki.Grant, why roles.Reason) Grant {
 // GrantsOf returns the grants about a known member and its token, in order of precedence.
 func (n *Network) GrantsOf(id pki.ID) []Grant {
 	_, verdicts := n.explain(n.Granted, n.current(id))
-	return lists.Map(verdicts, func(v roles.Verdict) Grant { return n.Describe(v.Grant, v.Why) })
+	return lists.Map(verdicts, func(v records.GrantVerdict) Grant { return n.Describe(v.Grant, v.Why) })
 }
 
 // explain returns a link's roles, and the verdicts about that link or about its standing token.
-func (n *Network) explain(set *roles.Set, l *link) (roles.Result, []roles.Verdict) {
+func (n *Network) explain(set *records.GrantSet, l *link) (records.HeldRoles, []records.GrantVerdict) {
 	if l.viaStandingToken() {
 		l = l.parent
 	}
 	r, verdicts := set.Explain(l.Chain)
-	return r, slices.DeleteFunc(verdicts, func(v roles.Verdict) bool { return v.Link != l.Chain.Depth()-1 })
+	return r, slices.DeleteFunc(verdicts, func(v records.GrantVerdict) bool { return v.Link != l.Chain.Depth()-1 })
 }
 
 // decision returns the verdict that decides on a link, or the zero verdict.
-func (n *Network) decision(set *roles.Set, l *link) roles.Verdict {
+func (n *Network) decision(set *records.GrantSet, l *link) records.GrantVerdict {
 	_, verdicts := n.explain(set, l)
-	return lists.Find(verdicts, func(v roles.Verdict) bool { return v.Decides })
+	return lists.Find(verdicts, func(v records.GrantVerdict) bool { return v.Decides })
 }
 
 // tokenGrantInForce returns the grant that decides the roles of l if that names a token, and otherwise zero.
-func (n *Network) tokenGrantInForce(l *link) roles.Signed {
+func (n *Network) tokenGrantInForce(l *link) records.SignedGrant {
 	if deciding := n.decision(n.Granted, l); !deciding.Token.IsZero() {
-		return deciding.Signed
+		return deciding.SignedGrant
 	}
-	return roles.Signed{}
+	return records.SignedGrant{}
 }
 
 // runOn advises to repeat a request with another signer.
@@ -87,8 +87,8 @@ func (n *Network) runOn(signer pki.Key) string {
 
 // founderFlag returns the flag to append to a g2g roles set command in a warning, if the plan is for the founder
 // key or only that key can carry the command out.
-func (p *planner) founderFlag(after *roles.Set, l *link, want roles.Result) string {
-	if p.signer == p.Founder || roles.NeedsFounder(after, l.Chain, want.Roles.Union(want.MayGrant)) {
+func (p *planner) founderFlag(after *records.GrantSet, l *link, want records.HeldRoles) string {
+	if p.signer == p.Founder || records.NeedsFounder(after, l.Chain, want.Roles.Union(want.MayGrant)) {
 		return " --founder-key FILE"
 	}
 	return ""
@@ -188,7 +188,7 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 func (p *planner) isSigner(target *link) bool { return target != nil && target.id == p.signer.ID() }
 
 // keepOwnMayGrant adapts a node's request for its own roles, because only a grant from above can change what it may grant.
-func (p *planner) keepOwnMayGrant(req RoleRequest, current roles.Result) RoleRequest {
+func (p *planner) keepOwnMayGrant(req RoleRequest, current records.HeldRoles) RoleRequest {
 	if req.KeepMayGrant || !req.MayGrant.IsZero() {
 		return req
 	}
@@ -308,7 +308,7 @@ func (p *planner) checkGrants() (err error) {
 }
 
 // rolesAfter returns the grants in effect once the plan is carried out.
-func (p *planner) rolesAfter() *roles.Set {
+func (p *planner) rolesAfter() *records.GrantSet {
 	grants := p.Unsigned()
 	// A vouch discards the grants that its subject signed while evicted; see discardUnseen. Empty grants represent them.
 	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) {
@@ -322,7 +322,7 @@ func (p *planner) rolesAfter() *roles.Set {
 }
 
 // checkEffect returns an error unless the plan leaves a link, if there is one, with the wanted roles.
-func (p *planner) checkEffect(l *link, want roles.Result) error {
+func (p *planner) checkEffect(l *link, want records.HeldRoles) error {
 	if l == nil {
 		return nil
 	}
@@ -331,11 +331,11 @@ func (p *planner) checkEffect(l *link, want roles.Result) error {
 	switch decides := p.decision(after, l); {
 	case got == want:
 		return nil
-	case decides.Why == roles.Dropped || decides.Why == roles.UnknownFormat:
+	case decides.Why == records.GrantDropped || decides.Why == records.GrantUnknownFormat:
 		return Refusal(fmt.Sprintf("a grant by %s decides, but %s", p.label(decides.Signer.ID()), decides.Why))
 	case l.id == p.signer.ID():
 		return Refusal("this node can add to its own roles, but only an ancestor can change what it was granted" + p.whereToRun(l))
-	case decides.Why == roles.SignerEvicted:
+	case decides.Why == records.GrantSignerEvicted:
 		return Refusal(fmt.Sprintf("a grant by the evicted %s takes precedence%s", p.label(decides.Signer.ID()), p.whereToRun(l.ancestor(decides.Signer))))
 	case decides.Signer != p.signer:
 		return Refusal(fmt.Sprintf("a grant by %s takes precedence; %s", p.label(decides.Signer.ID()), p.runOn(decides.Signer)))

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -14,13 +14,13 @@ import (
 // clearOtherAdmissions removes the roles of a member's other valid chains, if they exceed the wanted ones.
 // The member could otherwise return to such a chain, for example from a backup. A removal of all roles
 // covers every chain, because this node may have missed a grant.
-func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Result) {
+func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want records.HeldRoles) {
 	exceeds := func(l *link) bool {
 		got := p.rolesAfter().Of(l.Chain)
 		return l != current && l.denied == nil && got.Intersect(want) != got
 	}
 	for _, l := range p.bySubject[subject{node: id}] {
-		removesAll := want == roles.Result{} && l != current && l.denied == nil
+		removesAll := want == records.HeldRoles{} && l != current && l.denied == nil
 		clears := exceeds(l) || removesAll
 		if _, pod := l.Chain.StandingToken(); clears && !pod && p.hasAuthority(p.signer, l) {
 			p.addGrant(pki.Grant{Chain: l.Chain.Hash(), Name: p.name(id)})
@@ -54,7 +54,7 @@ func (p *planner) checkAncestorsHeard() error {
 }
 
 // warnOfOwnGrants names the members of a token whose roles a grant about that token does not decide.
-func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
+func (p *planner) warnOfOwnGrants(token pki.TokenID, want records.HeldRoles) {
 	after := p.rolesAfter()
 	for _, l := range p.bySubject[subject{token: token}] {
 		command := "g2g roles set " + l.id.Short() + p.founderFlag(after, l, want)

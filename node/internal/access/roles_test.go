@@ -9,10 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,9 +27,9 @@ func (w *world) grant(signer *member, list ...pki.Grant) {
 	}
 	for _, g := range list {
 		g.Version = max(g.Version, uint64(w.Now.UnixMilli()))
-		all = append(all, testutil.Must(roles.Open(testutil.Must(g.Sign(identity, w.genesis.Network())), chain, w.genesis.Network())))
+		all = append(all, testutil.Must(records.OpenGrant(testutil.Must(g.Sign(identity, w.genesis.Network())), chain, w.genesis.Network())))
 	}
-	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), all).Set()
+	w.Granted = records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, w.Existing), all).Set()
 }
 
 // trySetRoles plans a change of roles and stores its grants. A nil signer stands for the founder key.
@@ -89,7 +88,7 @@ func TestGrantsWithoutAuthority(t *testing.T) {
 
 	// A token's grant is cut down to what its issuer may grant, and gives pods no right to grant.
 	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("web db"), MayGrant: named("web")})
-	if got := w.Granted.Of(pod.chain); got != (roles.Result{Roles: named("web")}) {
+	if got := w.Granted.Of(pod.chain); got != (records.HeldRoles{Roles: named("web")}) {
 		t.Errorf("the pod has %+v, want the role web and no right to grant", got)
 	}
 }
@@ -310,7 +309,7 @@ func (m rolesModel) change(step int) (plan Plan, mayGain bool) {
 
 // justified reports whether the founder key, or a member at or above x that may grant it, has stated a role.
 func (m rolesModel) justified(x *member, role string) bool {
-	return slices.ContainsFunc(m.Granted.All(), func(g roles.Signed) bool {
+	return slices.ContainsFunc(m.Granted.All(), func(g records.SignedGrant) bool {
 		i, above := x.chain.Place(g.Signer.ID())
 		return g.Roles.Has(role) && above && m.Granted.Of(x.chain.Until(i)).MayGrant.Has(role)
 	})
@@ -325,7 +324,7 @@ func TestRolesModel(t *testing.T) {
 		w, root := newWorld(t)
 		m := rolesModel{w, rand.New(rand.NewPCG(seed, 55))}
 		for step := 0; step < 50 && !t.Failed(); step++ {
-			before := map[*member]roles.Result{}
+			before := map[*member]records.HeldRoles{}
 			for _, x := range m.members {
 				before[x] = m.Granted.Of(x.chain)
 			}

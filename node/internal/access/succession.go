@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -67,7 +67,7 @@ func (n *Network) sponsors(set *pki.Rulings) []*link {
 
 // lackOfSponsors says what none of the sponsors offers, as a clause that follows "no running member". It returns "" if
 // the sponsors suffice.
-func lackOfSponsors(sponsors []*link, grants *roles.Set) string {
+func lackOfSponsors(sponsors []*link, grants *records.GrantSet) string {
 	switch {
 	case len(sponsors) == 0:
 		return "has the right to issue tokens"

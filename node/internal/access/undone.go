@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -68,7 +67,7 @@ func commandFor(r pki.Ruling) string {
 // acceptUndone adds a record that withdraws the eviction of l, if that has ended with its signer. It changes no access,
 // but is the decision that ends the warnings.
 func (p *planner) acceptUndone(l *link) {
-	undone := slices.ContainsFunc(p.about[subject{node: l.id}], func(s rulings.Sealed) bool {
+	undone := slices.ContainsFunc(p.about[subject{node: l.id}], func(s records.SignedRevocation) bool {
 		signer := p.byChain[s.Chain.Hash()]
 		ended := s.Out && signer != nil && !hasAccess(signer)
 		return ended && p.hasAuthority(p.signer, signer) && p.regainedAccess(s) == l
@@ -85,7 +84,7 @@ func (n *Network) retiredAfter(signer *link, version uint64) bool {
 }
 
 // isUndone reports whether an eviction has ended with its signer, and no higher signer has decided on its subject.
-func (n *Network) isUndone(s rulings.Sealed) bool {
+func (n *Network) isUndone(s records.SignedRevocation) bool {
 	if !s.Out || s.Chain.IsZero() {
 		return false
 	}
@@ -98,7 +97,7 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 
 // regainedAccess returns a link that an evicted signer's record s would evict, and that has access although no higher
 // signer has decided so. It returns nil if there is none.
-func (n *Network) regainedAccess(s rulings.Sealed) *link {
+func (n *Network) regainedAccess(s records.SignedRevocation) *link {
 	if n.isDecidedSince(s) {
 		return nil
 	}
@@ -111,9 +110,9 @@ func (n *Network) regainedAccess(s rulings.Sealed) *link {
 }
 
 // isDecidedSince reports whether an authority over the signer of s has made a later decision on the same subject.
-func (n *Network) isDecidedSince(s rulings.Sealed) bool {
+func (n *Network) isDecidedSince(s records.SignedRevocation) bool {
 	signer := n.byChain[s.Chain.Hash()]
-	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other rulings.Sealed) bool {
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other records.SignedRevocation) bool {
 		// Neither a keep nor a copy is a decision. A copy is dated like its original or, by older versions, like the retirement.
 		retirement := n.held(other.Sealer, subject{node: signer.id})
 		olderCopy := other.Out && !other.Confined && other.Version == retirement.Version
@@ -134,8 +133,8 @@ func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
 	}
 	_, verdicts := n.explain(n.Granted, l)
 	// A member's own grant only adds roles, and a verdict without a version is about grants that are not known.
-	verdicts = slices.DeleteFunc(verdicts, func(v roles.Verdict) bool { return v.Signer.ID() == l.id || v.Version == 0 })
-	i := slices.IndexFunc(verdicts, func(v roles.Verdict) bool { return !n.isCopy(v.Grant, l) })
+	verdicts = slices.DeleteFunc(verdicts, func(v records.GrantVerdict) bool { return v.Signer.ID() == l.id || v.Version == 0 })
+	i := slices.IndexFunc(verdicts, func(v records.GrantVerdict) bool { return !n.isCopy(v.Grant, l) })
 	if i <= 0 {
 		return regained
 	}

@@ -8,10 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -39,10 +38,10 @@ func (w *world) partitioned(first, second func()) {
 	second()
 	for _, s := range existing {
 		if New(w.Facts).held(s.Sealer, subjectOf(s.Ruling)).Version < s.Version {
-			w.Existing = append(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), s)
+			w.Existing = append(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Ruling)(old.Ruling) }), s)
 		}
 	}
-	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.Concat(granted.All(), w.Granted.All())).Set()
+	w.Granted = records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, w.Existing), slices.Concat(granted.All(), w.Granted.All())).Set()
 }
 
 // If a signer is retired by someone who has not seen its removal, the removal is undone. A warning says so until the
@@ -162,7 +161,7 @@ func TestUnmarkedCopyIsReported(t *testing.T) {
 	w.partitioned(func() { w.setRoles(ops, host, holds(""), mayGrant("")) }, func() {
 		w.do(root, evictKeepingOthers(ops))
 		w.signAsOlderVersion(root)
-		w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.DeleteFunc(w.Granted.All(), func(g roles.Signed) bool {
+		w.Granted = records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, w.Existing), slices.DeleteFunc(w.Granted.All(), func(g records.SignedGrant) bool {
 			return g.Until == untilOfCopy(&link{})
 		})).Set()
 		grantWeb()
@@ -234,7 +233,7 @@ func TestAdviceAsksForFounderKey(t *testing.T) {
 				_, err := New(w.Facts).PlanRoles(signer.Key(), signer.chain, req)
 				return signer != m && err == nil
 			})
-			if got := roles.NeedsFounder(w.Granted, m.chain, req.Roles); got != want {
+			if got := records.NeedsFounder(w.Granted, m.chain, req.Roles); got != want {
 				t.Errorf("%s: %s needs the founder key: got %t, want %t", when, m.name, got, want)
 			}
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -149,7 +149,7 @@ func (p *planner) protectBelow(l *link) error {
 	}
 	planned := slices.Clone(p.Rulings)
 	after := p.after()
-	spares := func(s rulings.Sealed) bool { return p.allows(pki.NewRulings([]pki.Ruling{s.Ruling}), l) }
+	spares := func(s records.SignedRevocation) bool { return p.allows(pki.NewRulings([]pki.Ruling{s.Ruling}), l) }
 	for above := l.parent; above != nil; above = above.parent {
 		if p.allows(after, above) {
 			continue

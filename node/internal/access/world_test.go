@@ -8,9 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -66,7 +65,7 @@ func (w *world) join(name string, admit func(pki.Key) (pki.Chain, error)) *membe
 	w.stop(m, 0)
 	w.Now = w.Now.Add(time.Second)
 	m.chain = testutil.Must(admit(m.Key()))
-	w.Admissions = append(w.Admissions, admissions.Record{Chain: m.chain, Name: name, Seen: w.Now.UnixMilli(), Running: true})
+	w.Admissions = append(w.Admissions, records.Admission{Chain: m.chain, Name: name, Seen: w.Now.UnixMilli(), Running: true})
 	return m
 }
 
@@ -102,12 +101,12 @@ func (w *world) stop(m *member, ago time.Duration) {
 
 // store adds a record of a member, or of the founder key if signer is nil.
 func (w *world) store(signer *member, r pki.Ruling) {
-	s := rulings.Sealed{Ruling: testutil.Must(pki.ParseRuling(r.Payload()))}
+	s := records.SignedRevocation{Ruling: testutil.Must(pki.ParseRuling(r.Payload()))}
 	s.Sealer = w.Founder
 	if signer != nil {
 		s.Sealer, s.Chain = signer.Key(), signer.chain
 	}
-	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
+	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
 }
 
 // keyOf returns the key of a member, or the founder key if signer is nil.

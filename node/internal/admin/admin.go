@@ -1,7 +1,6 @@
 // Package admin serves a node's admin API on a Unix socket in its data directory. The g2g commands
 // and local programs use this API to inspect and control a running node. Requests for the node's
 // state are answered from immutable snapshots.
-// This package is not meant for programs to import.
 //
 // The package owns the validation of requests, the conversion to protobuf messages, and the history
 // of peers. It must not make protocol decisions or change a node's state except through [Node].
@@ -16,11 +15,11 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -65,7 +64,7 @@ type Node interface {
 	// Survey asks all members what is wrong with them.
 	Survey(ctx context.Context) (lookup.Survey, error)
 	// InspectionTarget finds the member that peer names.
-	InspectionTarget(ctx context.Context, peer string) (report.InspectionTarget, error)
+	InspectionTarget(ctx context.Context, peer string) (core.InspectionTarget, error)
 	// Inspect calls a method of another member's admin API, and passes the replies to take.
 	Inspect(ctx context.Context, id pki.ID, method string, request []byte, take func(transport.ReplyPart) error) error
 	// CheckService tests the routes and forwards of a service, or of all services if it is empty.
@@ -86,7 +85,7 @@ type Node interface {
 	ShowSignature(ctx context.Context, id pki.ID) (Signature, error)
 	// LoadSamples reads batches of samples until next reports no more, then commits them all. If next
 	// fails or a sample is rejected, nothing changes.
-	LoadSamples(ctx context.Context, opt LoadOptions, next func() (report.Batch, error)) (Loaded, error)
+	LoadSamples(ctx context.Context, opt LoadOptions, next func() (core.LoadBatch, error)) (Loaded, error)
 	// ClearData deletes the samples loaded on this node or, with received, those from peers.
 	ClearData(ctx context.Context, received bool) (removed int, err error)
 	// PurgeSamples deletes the samples that a former member loaded. founderSignature may be empty.
@@ -94,7 +93,7 @@ type Node interface {
 	DataOrigins(ctx context.Context) ([]DataOrigin, error)
 	DataStat(ctx context.Context) (DataStat, error)
 	// SampleState returns the hash and the column names of the samples, and whether some may have no replica.
-	SampleState() (report.SampleState, error)
+	SampleState() (core.SampleState, error)
 	// RecheckData withdraws the verdict that the samples have other copies, until the node has checked again.
 	RecheckData()
 	// ExportData calls begin once, and then send for each batch of samples. A batch fits in a message.
@@ -124,9 +123,9 @@ type Node interface {
 	// AwaitLosses blocks until the node has stopped or ctx ends, and returns what the stop has cut.
 	AwaitLosses(ctx context.Context) (inflight.Losses, error)
 	// Restart checks the next program, and starts to replace this one with it.
-	Restart() (report.Restart, error)
+	Restart() (core.Restart, error)
 	// AwaitRestart blocks until the program that a restart has started is ready.
-	AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error)
+	AwaitRestart(ctx context.Context, id string) (sockets.Outcomes, error)
 }
 
 // EventCounter is the name prefix of the counters that count events by kind, such as events_dead.

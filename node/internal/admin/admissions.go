@@ -5,7 +5,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -16,7 +16,7 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 	if pb.GetLocal() {
 		lister = s.node.LocalAdmissions
 	}
-	list, err := lister(stream.Context(), spelling.FoldName(pb.GetPeer()))
+	list, err := lister(stream.Context(), naming.FoldName(pb.GetPeer()))
 	if err != nil {
 		return err
 	}

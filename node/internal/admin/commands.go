@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -33,25 +33,25 @@ func isCommand(method string) bool {
 }
 
 // runCommand calls run as a task of commands. If a restart has cut it, the error says so.
-func runCommand(ctx context.Context, commands *tasks.Set, run func(context.Context) error) (err error) {
+func runCommand(ctx context.Context, commands *base.TaskSet, run func(context.Context) error) (err error) {
 	ctx, task := commands.Begin(ctx)
-	defer func() { task.End(errors.Is(err, tasks.ErrCut)) }()
+	defer func() { task.End(errors.Is(err, base.ErrCut)) }()
 
 	err = run(ctx)
-	if wasCut(ctx, err) && !errors.Is(err, tasks.ErrCut) {
-		return fmt.Errorf("%w; it may have taken effect, so check that before you repeat it", tasks.ErrCut)
+	if wasCut(ctx, err) && !errors.Is(err, base.ErrCut) {
+		return fmt.Errorf("%w; it may have taken effect, so check that before you repeat it", base.ErrCut)
 	}
 	return err
 }
 
 // wasCut reports whether err is the consequence of a restart that has cut the command of ctx.
 func wasCut(ctx context.Context, err error) bool {
-	interrupted := errors.Is(err, context.Canceled) || errors.Is(err, tasks.ErrCut) || errors.Is(err, nodeerr.ErrStopped)
-	return interrupted && tasks.IsCut(ctx)
+	interrupted := errors.Is(err, context.Canceled) || errors.Is(err, base.ErrCut) || errors.Is(err, core.ErrStopped)
+	return interrupted && base.IsCut(ctx)
 }
 
 // trackCall returns an interceptor that runs the unary commands with runCommand.
-func trackCall(commands *tasks.Set) grpc.UnaryServerInterceptor {
+func trackCall(commands *base.TaskSet) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 		if !isCommand(info.FullMethod) {
 			return handle(ctx, request)
@@ -65,7 +65,7 @@ func trackCall(commands *tasks.Set) grpc.UnaryServerInterceptor {
 }
 
 // trackStream is trackCall for streams.
-func trackStream(commands *tasks.Set) grpc.StreamServerInterceptor {
+func trackStream(commands *base.TaskSet) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		if !isCommand(info.FullMethod) {
 			return handle(service, stream)
@@ -105,7 +105,7 @@ func (s commandStream) RecvMsg(request any) error {
 type flushingStream struct{ commandStream }
 
 func (s flushingStream) SendMsg(reply any) error {
-	if err := codec.SendAndFlush(s.commandStream, reply); err != nil {
+	if err := grpcx.SendAndFlush(s.commandStream, reply); err != nil {
 		return err
 	}
 	return context.Cause(s.ctx)

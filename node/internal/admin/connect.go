@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -69,7 +69,7 @@ func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, 
 		response := &adminpb.ConnectResponse{Data: buffer[:n], Eof: errors.Is(err, io.EOF)}
 		if response.GetEof() {
 			// The tunnel counts as open until Wait, which must therefore not leave data in the node.
-			_ = codec.SendAndFlush(stream, response) // a failure ends the stream's context
+			_ = grpcx.SendAndFlush(stream, response) // a failure ends the stream's context
 		} else if err == nil {
 			err = stream.Send(response)
 		}

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -85,7 +85,7 @@ func (s *service) receiveSamples(stream loadStream, opt LoadOptions) error {
 	}
 	opt.Replace = first.GetReplace()
 
-	loaded, err := s.node.LoadSamples(stream.Context(), opt, func() (batch report.Batch, err error) {
+	loaded, err := s.node.LoadSamples(stream.Context(), opt, func() (batch core.LoadBatch, err error) {
 		// The first message has been received already, and is also the first batch.
 		pb := first
 		first = nil
@@ -94,12 +94,12 @@ func (s *service) receiveSamples(stream loadStream, opt LoadOptions) error {
 				return batch, loadStreamError(err)
 			}
 		}
-		return report.Batch{
+		return core.LoadBatch{
 			Samples: lists.Map(pb.GetSamples(), (*adminpb.Sample).GetValues), Columns: pb.GetColumns(), More: !pb.GetCommit(),
 		}, nil
 	})
 	if wasCut(stream.Context(), err) {
-		return fmt.Errorf("%w; nothing was loaded", tasks.ErrCut)
+		return fmt.Errorf("%w; nothing was loaded", base.ErrCut)
 	}
 	if err != nil {
 		return err

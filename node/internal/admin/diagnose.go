@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -32,9 +32,9 @@ func diagnosisOf(m lookup.Surveyed) *adminpb.Diagnosis {
 	out := &adminpb.Diagnosis{Id: m.ID.String(), Name: m.Name, Mode: m.Mode.String(), Self: m.Self, Unchecked: m.Unchecked}
 	switch {
 	case m.Stalled:
-		out.Dead = stale.Stalled.String()
+		out.Dead = liveness.Stalled.String()
 	case m.Dead:
-		out.Dead = stale.Silent.String()
+		out.Dead = liveness.Silent.String()
 	case m.Diagnosis != nil:
 		out.Findings = m.Diagnosis.Findings
 		out.CertificateOverdue = m.Diagnosis.CertificateOverdue

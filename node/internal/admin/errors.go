@@ -11,12 +11,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -27,11 +26,11 @@ var statusCodes = []struct {
 	is   error
 	code codes.Code
 }{
-	{tasks.ErrCut, codes.Aborted},
+	{base.ErrCut, codes.Aborted},
 	{ErrInvalid, codes.InvalidArgument},
 	{ErrNoNetwork, codes.FailedPrecondition},
 	{ErrHasNetwork, codes.FailedPrecondition},
-	{tokens.ErrNoToken, codes.NotFound},
+	{records.ErrNoToken, codes.NotFound},
 	{gossip.ErrNoPeer, codes.NotFound},
 	{ErrNoTag, codes.NotFound},
 	{gossip.ErrNotAbove, codes.PermissionDenied},
@@ -55,7 +54,7 @@ func statusOf(err error) error {
 	}
 	for _, s := range statusCodes {
 		if errors.Is(err, s.is) {
-			return withReasons(refusal.Status(s.code, err.Error(), err), err)
+			return withReasons(grpcx.RefusalStatus(s.code, err.Error(), err), err)
 		}
 	}
 	return withReasons(status.Error(codes.Unknown, err.Error()), err)
@@ -71,7 +70,7 @@ func withReasons(reply, cause error) error {
 		if !errors.Is(cause, code) {
 			continue
 		}
-		if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Domain: nodeerr.ReasonDomain, Reason: string(code)}); err == nil {
+		if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Domain: core.ReasonDomain, Reason: string(code)}); err == nil {
 			s = detailed
 		}
 	}
@@ -87,7 +86,7 @@ func invalidf(format string, args ...any) error { return invalid{fmt.Errorf(form
 
 // guardCall returns an interceptor that converts errors to statuses and recovers from panics, so
 // that a panic fails only one call.
-func guardCall(r *panics.Recoverer) grpc.UnaryServerInterceptor {
+func guardCall(r *base.Recoverer) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 		defer hidePanic(&err)
 		defer r.Catch(info.FullMethod, &err)
@@ -97,7 +96,7 @@ func guardCall(r *panics.Recoverer) grpc.UnaryServerInterceptor {
 }
 
 // guardStream is guardCall for streams.
-func guardStream(r *panics.Recoverer) grpc.StreamServerInterceptor {
+func guardStream(r *base.Recoverer) grpc.StreamServerInterceptor {
 	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
 		defer hidePanic(&err)
 		defer r.Catch(info.FullMethod, &err)
@@ -107,7 +106,7 @@ func guardStream(r *panics.Recoverer) grpc.StreamServerInterceptor {
 
 // hidePanic replaces the error of a recovered panic with a generic status.
 func hidePanic(err *error) {
-	if _, panicked := errors.AsType[*panics.Error](*err); panicked {
+	if _, panicked := errors.AsType[*base.PanicError](*err); panicked {
 		*err = status.Error(codes.Internal, "internal error; see the node's log for details")
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -21,11 +21,11 @@ func TestStatusCarriesReasons(t *testing.T) {
 		local := reworded{errors.Join(reason.NAT64, sent)}
 		for _, err := range []error{local, statusOf(local), fmt.Errorf("join: %w", statusOf(errors.Join(ErrUnreachable, local)))} {
 			for _, code := range requestReasons {
-				if got, want := nodeerr.HasReason(err, code), code == sent || code == reason.NAT64; got != want {
+				if got, want := core.HasReason(err, code), code == sent || code == reason.NAT64; got != want {
 					t.Errorf("%T with %s: nodeerr.HasReason(%s) = %t, want %t", err, string(sent), string(code), got, want)
 				}
 			}
-			if refusal.IsNotMember(err) {
+			if grpcx.IsNotMember(err) {
 				t.Errorf("%s looks like a membership refusal", string(sent))
 			}
 		}

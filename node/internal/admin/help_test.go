@@ -22,16 +22,15 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -122,8 +121,8 @@ func (w world) picture(t testing.TB) Picture {
 			At: noon, Contact: &view.Contact{Addresses: []string{"10.0.0.1:7401"}}, Sequence: 7, Age: 200 * time.Millisecond,
 			Peers: []gossip.Peer{bob, dan, carol}, Active: []pki.ID{w.carol.ID()}, Observed: []string{"10.0.0.1"},
 			Disagree: []pki.ID{w.carol.ID(), w.founder.ID()}, Isolated: true,
-			Nominations: []tokens.Sealed{{Nomination: w.nomination(w.serverToken)}, {Nomination: w.nomination(w.danToken)}},
-			Bound:       stale.Bound{Limit: 10 * time.Second, N: 1, Mean: 1500 * time.Microsecond, StdDev: time.Millisecond, Stretch: 2.5, Floor: 2 * time.Second},
+			Nominations: []records.SignedNomination{{Nomination: w.nomination(w.serverToken)}, {Nomination: w.nomination(w.danToken)}},
+			Bound:       liveness.Threshold{Limit: 10 * time.Second, N: 1, Mean: 1500 * time.Microsecond, StdDev: time.Millisecond, Stretch: 2.5, Floor: 2 * time.Second},
 		},
 		ID: w.ada.ID(), Name: "ada", Genesis: w.genesis, Chain: w.adaChain, Version: "v0.1.0",
 		Started: noon.Add(-time.Hour), Now: noon.Add(time.Second),
@@ -221,13 +220,13 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
 	t.Helper()
 	dir := t.TempDir()
-	l, path, err := sockfile.Listen(dir)
+	l, path, err := sockets.ListenAdmin(dir)
 	testutil.NoError(t, err)
-	if path != sockfile.SocketPath(dir) {
-		t.Errorf("sockfile.Listen returned %q, but sockfile.SocketPath returns %q", path, sockfile.SocketPath(dir))
+	if path != sockets.AdminPath(dir) {
+		t.Errorf("sockfile.Listen returned %q, but sockfile.SocketPath returns %q", path, sockets.AdminPath(dir))
 	}
-	ring := eventlog.NewRing()
-	server := NewServer(node, ring, NewHistory(), new(tasks.Set), slog.New(slog.DiscardHandler))
+	ring := core.NewEventRing()
+	server := NewServer(node, ring, NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///admin", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -329,7 +328,7 @@ func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error
 }
 
 // LoadSamples records the batches in f.text, or "given up" if next fails. It returns fixed totals.
-func (f *fakeNode) LoadSamples(_ context.Context, opt LoadOptions, next func() (report.Batch, error)) (Loaded, error) {
+func (f *fakeNode) LoadSamples(_ context.Context, opt LoadOptions, next func() (core.LoadBatch, error)) (Loaded, error) {
 	f.text = ""
 	for more := true; more; {
 		batch, err := next()
@@ -365,7 +364,7 @@ func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
 
 func (*fakeNode) RecheckData() {}
 
-func (f *fakeNode) SampleState() (report.SampleState, error) { return report.SampleState{}, f.err }
+func (f *fakeNode) SampleState() (core.SampleState, error) { return core.SampleState{}, f.err }
 
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
 	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
@@ -19,7 +19,7 @@ func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
-		ring := eventlog.NewRing()
+		ring := core.NewEventRing()
 		s := service{node: node, ring: ring, past: NewHistory()}
 		p := node.picture
 		// Add one sample per second, until the history has wrapped around.

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -43,14 +43,14 @@ func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, strea
 	switch {
 	case err == nil:
 		return nil
-	case tasks.IsCut(ctx):
-		return tasks.ErrCut
+	case base.IsCut(ctx):
+		return base.ErrCut
 	}
 	return peerStatus{err}
 }
 
 // ReadOnly returns the part of the admin API that other members may call. The arguments are like those of [NewServer].
-func ReadOnly(node Node, ring *Ring, past *History) report.Answerer {
+func ReadOnly(node Node, ring *Ring, past *History) core.Answerer {
 	methods := readOnlyMethods(&service{node: node, ring: ring, past: past})
 	return func(ctx context.Context, method string, request []byte, send func([]byte) error) error {
 		answer, served := methods[method]

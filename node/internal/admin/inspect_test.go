@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -85,7 +85,7 @@ func TestEveryServedFieldIsClassified(t *testing.T) {
 }
 
 func TestServedEventsHaveNoPayloadOrHandler(t *testing.T) {
-	ring := eventlog.NewRing()
+	ring := core.NewEventRing()
 	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindBroadcast, Broadcast: "deploy", Payload: "secret"})
 	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindHandler, Detail: "handler /opt/secret failed"})
 	ring.Close()

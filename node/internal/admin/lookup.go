@@ -8,13 +8,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/sockets"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
-	"github.com/g2g-net/g2g/node/spelling"
-	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -43,7 +43,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 			return nil, invalidf("find: %w", err)
 		}
 	}
-	if selector.Service == provider.AnyService { // a proxy looks up each service when a request names it
+	if selector.Service == upstream.AnyService { // a proxy looks up each service when a request names it
 		return &adminpb.FindResponse{}, nil
 	}
 	err := s.node.Find(ctx, pb.GetPeer(), selector)
@@ -58,7 +58,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 
 // Members streams the members of the whole network. The last message says how complete the list is.
 func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
-	members, err := s.node.Members(stream.Context(), spelling.FoldName(pb.GetPeer()), pb.GetTags())
+	members, err := s.node.Members(stream.Context(), naming.FoldName(pb.GetPeer()), pb.GetTags())
 	if err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	out := &adminpb.Peer{
 		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: millis(r.Age),
 		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
-		Offers: offersOf(r.Offers), MemberAddress: memberaddr.Of(r.ID).String(), Release: r.Release,
+		Offers: offersOf(r.Offers), MemberAddress: sockets.MemberAddress(r.ID).String(), Release: r.Release,
 	}
 	switch {
 	case r.State == view.Dead && r.Stalled:
-		out.Reason = stale.Stalled.String()
+		out.Reason = liveness.Stalled.String()
 	case r.State == view.Dead:
-		out.Reason = stale.Silent.String()
+		out.Reason = liveness.Silent.String()
 	}
 	return out
 }

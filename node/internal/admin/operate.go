@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -41,7 +41,7 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 		if err != nil {
 			resp.RttUs = 0
 			resp.Error = utf8Of(err.Error())
-			resp.NotMember = refusal.IsNotMember(err)
+			resp.NotMember = grpcx.IsNotMember(err)
 		}
 		return stream.Send(resp)
 	})

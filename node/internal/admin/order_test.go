@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/liveness"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -22,7 +21,7 @@ func TestClientsKnowEveryCause(t *testing.T) {
 			t.Errorf("the node sends the cause %q, but clients expect %q", sent, known)
 		}
 	}
-	if sent := stale.Stalled.String(); sent != health.ReasonStalled {
+	if sent := liveness.Stalled.String(); sent != health.ReasonStalled {
 		t.Errorf("the node sends the reason %q, but clients expect %q", sent, health.ReasonStalled)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -42,15 +42,15 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
 	forwards := rulesOf(rules)
 	for i, f := range forwards {
-		f.Local = provider.IncludesSelf(rules[i].Passage)
+		f.Local = upstream.IncludesSelf(rules[i].Passage)
 	}
 	return forwards
 }
 
-// parseRuleSelector is like pki.ParseSelector, but also accepts provider.AnyService as the name.
+// parseRuleSelector is like pki.ParseSelector, but also accepts upstream.AnyService as the name.
 func parseRuleSelector(text string) (pki.Selector, error) {
 	name, query, _ := strings.Cut(text, "?")
-	if name != provider.AnyService {
+	if name != upstream.AnyService {
 		return pki.ParseSelector(text)
 	}
 	tags, err := pki.ParseTags(query)
@@ -88,7 +88,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	}
 
 	// The node tests a temporary forward for a service without a rule, which only a real name can have.
-	if selector.Service == provider.AnyService {
+	if selector.Service == upstream.AnyService {
 		if err := s.requireForward(ctx, pb.GetService()); err != nil {
 			return nil, err
 		}
@@ -111,7 +111,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 
 func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 	for _, o := range all {
-		offer := &adminpb.Offer{Service: o.Name, Protocol: provider.Protocol(o), Health: "unchecked"}
+		offer := &adminpb.Offer{Service: o.Name, Protocol: upstream.OfferProtocol(o), Health: "unchecked"}
 		switch {
 		case o.Has(view.OfferUnhealthy | view.OfferDown):
 			offer.Health = "unhealthy"

@@ -11,8 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -25,8 +24,8 @@ const (
 
 // StreamQuery is like Query, but also sends the answers as they arrive.
 func (s *service) StreamQuery(pb *adminpb.QueryRequest, stream grpc.ServerStreamingServer[adminpb.QueryResponse]) error {
-	var sends interim.Queue
-	ctx := interim.With(stream.Context(), func(answers []fanout.Answer) {
+	var sends base.SendQueue
+	ctx := base.WithInterim(stream.Context(), func(answers []fanout.Answer) {
 		sends.Add(func() error {
 			return stream.Send(&adminpb.QueryResponse{Answers: resultOf(fanout.Result{Answers: answers}).GetAnswers()})
 		})
@@ -60,7 +59,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, RequireAnswers: pb.GetMatching(),
 	})
 	if wasCut(ctx, err) { // the result would blame the members that had yet to answer
-		return nil, tasks.ErrCut
+		return nil, base.ErrCut
 	}
 
 	// A partial result is still a response, and its coverage shows what is missing.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -17,7 +17,7 @@ type slowNode struct{ *fakeNode }
 
 func (slowNode) Query(ctx context.Context, _ fanout.Query) (fanout.Result, error) {
 	answers := []fanout.Answer{{ID: pki.ID{1}, Name: "a"}}
-	if _, report := interim.Take[[]fanout.Answer](ctx); report != nil {
+	if _, report := base.TakeInterim[[]fanout.Answer](ctx); report != nil {
 		report(answers)
 	}
 	<-ctx.Done()

@@ -11,11 +11,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -27,14 +25,14 @@ const MaxMessage = 4 << 20
 // NewServer returns the admin API server, to be served on a listener from [Listen]. Its streams end
 // when ring is closed, and GracefulStop waits for them until then. Watchers receive their history
 // from past, which the node fills. The server adds its running calls to commands, except for watches and sessions.
-func NewServer(node Node, ring *Ring, past *History, commands *tasks.Set, log *slog.Logger) *grpc.Server {
-	recoverer := panics.New(log)
+func NewServer(node Node, ring *Ring, past *History, commands *base.TaskSet, log *slog.Logger) *grpc.Server {
+	recoverer := base.NewRecoverer(log)
 	server := grpc.NewServer(
-		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.ForceServerCodecV2(codec.Codec{}),
+		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.ForceServerCodecV2(grpcx.Codec{}),
 		grpc.ChainUnaryInterceptor(guardCall(recoverer), trackCall(commands)),
 		grpc.ChainStreamInterceptor(guardStream(recoverer), trackStream(commands)),
 	)
-	server.RegisterService(codec.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node, ring: ring, past: past, commands: commands})
+	server.RegisterService(grpcx.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node, ring: ring, past: past, commands: commands})
 	registerReflection(server, ring)
 	return server
 }
@@ -46,7 +44,7 @@ type service struct {
 	node     Node
 	ring     *Ring
 	past     *History
-	commands *tasks.Set // nil for other members
+	commands *base.TaskSet // nil for other members
 }
 
 // Show returns a current snapshot.
@@ -112,7 +110,7 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 		return t.GetStanding() && strings.HasPrefix(t.GetTokenId(), pb.GetTokenId())
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("revoke: %w", tokens.ErrNoToken)
+		return nil, fmt.Errorf("revoke: %w", records.ErrNoToken)
 	}
 	return &adminpb.RevokeTokenResponse{Nomination: list.GetNominations()[i]}, nil
 }
@@ -165,7 +163,7 @@ func (s *service) JoinStatus(context.Context, *adminpb.JoinStatusRequest) (*admi
 
 // withPortAdvice explains a port conflict, which the client cannot recognize by its status code.
 func withPortAdvice(err error) error {
-	if !errno.Is(err, syscall.EADDRINUSE) {
+	if !base.IsErrno(err, syscall.EADDRINUSE) {
 		return err
 	}
 	return fmt.Errorf("%w; to run several nodes on one machine, restart this one with --listen :0 --register :0 "+

@@ -15,8 +15,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -252,7 +252,7 @@ func TestErrorCodes(t *testing.T) {
 		{ErrBusy, codes.ResourceExhausted},
 		{fanout.ErrQuery, codes.InvalidArgument},
 		{fanout.ErrBusy, codes.ResourceExhausted},
-		{tokens.ErrNoToken, codes.NotFound},
+		{records.ErrNoToken, codes.NotFound},
 		{context.Canceled, codes.Canceled},
 		{context.DeadlineExceeded, codes.DeadlineExceeded},
 		{errors.New("anything else"), codes.Unknown},

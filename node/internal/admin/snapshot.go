@@ -9,10 +9,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -32,7 +32,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	for _, u := range p.Unlisted {
 		local.Unlisted = append(local.Unlisted, health.UnlistedRule{Name: u.Rule, Command: u.Command})
 	}
-	if err := flowctl.Check(); err != nil {
+	if err := grpcx.CheckVersion(); err != nil {
 		local.GRPCError = err.Error()
 	}
 
@@ -119,7 +119,7 @@ func selfOf(p Picture) *adminpb.Self {
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected, DataOverCapacity: p.DataOverCapacity,
-		DataReplicated: p.DataReplicated, MemberAddress: memberaddr.Of(p.ID).String(),
+		DataReplicated: p.DataReplicated, MemberAddress: sockets.MemberAddress(p.ID).String(),
 	}
 	self.HasRules = true
 	self.Routes = rulesOf(p.Routes)
@@ -241,7 +241,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.DirectLimitMs = millis(peer.DirectLimit)
 	out.Verdict = verdictOf(peer)
 	out.Roles = peer.Roles.Names()
-	out.MemberAddress = memberaddr.Of(peer.ID).String()
+	out.MemberAddress = sockets.MemberAddress(peer.ID).String()
 	out.Relays = relays.of(peer.Contact)
 	out.OffersRelay = peer.OffersRelay
 

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -48,7 +48,7 @@ func (w world) peerMessage(who *pki.Identity, name string, token pki.Token, stat
 		Id: who.ID().String(), Name: name, Mode: token.Mode.String(), State: state, Addresses: []string{"10.0.0.2:7401"},
 		AgeMs: 1400, LimitMs: 10_000, Sequence: 65, Leaf: &adminpb.Leaf{Epoch: 9, NotAfter: noon.Add(2 * time.Hour).Unix()}, Services: []string{"10.9.9.9:80"}, Depth: 2,
 		NominatedBy: w.ada.ID().String(), FirstSeenMs: noonMs - 60_000, ContactSequence: 3, Incarnation: 4,
-		MemberAddress: memberaddr.Of(who.ID()).String(),
+		MemberAddress: sockets.MemberAddress(who.ID()).String(),
 		Chain: []*adminpb.ChainLink{{
 			Subject: who.ID().String(), Nominator: w.ada.ID().String(), Mode: token.Mode.String(), Depth: 2, IssuedAt: noon.Unix(),
 			TokenId: token.ID().String(), MayNominate: token.Mode == pki.Server,
@@ -73,7 +73,7 @@ func TestSnapshotOf(t *testing.T) {
 	got := snapshotOf(w.picture(t))
 	wantMessage(t, got.GetSelf(), &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Network: w.genesis.Network().String(), NetworkName: "testnet", Mode: "server",
-		MemberAddress: memberaddr.Of(w.ada.ID()).String(),
+		MemberAddress: sockets.MemberAddress(w.ada.ID()).String(),
 		Version:       "v0.1.0", UptimeMs: 3_601_000, GossipAddress: "[::]:7401", RegisterAddress: "[::]:7402",
 		AdminAddress: "/a/admin.sock", Advertised: []string{"10.0.0.1:7401"}, Observed: []string{"10.0.0.1"},
 		LimitMs: 10_000, LimitN: 1, MeanMs: 1.5, SdMs: 1, Stretch: 2.5, FloorMs: 2000,
@@ -118,7 +118,7 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 	got := snapshotOf(w.bare())
 	wantMessage(t, got, &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", UptimeMs: 1000,
-		MemberAddress: memberaddr.Of(w.ada.ID()).String(),
+		MemberAddress: sockets.MemberAddress(w.ada.ID()).String(),
 		Pid:           count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
 	}})
 }
@@ -210,8 +210,8 @@ func TestFullTokensFit(t *testing.T) {
 		n.Users = append(n.Users, pki.TokenUse{Joiner: id, At: noon.Unix()})
 		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{Contact: &view.Contact{ID: id, Name: strings.Repeat("n", pki.MaxName)}}})
 	}
-	for _, c := range []struct{ count, users int }{{500, pki.MaxUsers}, {tokens.MaxNominations, 0}} {
-		p.Gossip.Nominations = slices.Repeat([]tokens.Sealed{{Nomination: n}}, c.count)
+	for _, c := range []struct{ count, users int }{{500, pki.MaxUsers}, {records.MaxNominations, 0}} {
+		p.Gossip.Nominations = slices.Repeat([]records.SignedNomination{{Nomination: n}}, c.count)
 		r := tokensOf(p, access.Audit{})
 		if size := proto.Size(r); size > MaxMessage || len(r.GetNominations()) != c.count || len(r.GetNominations()[0].GetUsers()) != c.users {
 			t.Errorf("%d nominations with %d users in %d bytes, want %d with %d", len(r.GetNominations()), len(r.GetNominations()[0].GetUsers()), size, c.count, c.users)

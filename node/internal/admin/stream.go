@@ -96,7 +96,7 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 }
 
 // follow sends the stored events that are younger than age and all later events, until the ring is
-// closed and drained. See [eventlog.Ring.Follow] for slow readers.
+// closed and drained. See [core.EventRing.Follow] for slow readers.
 func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[adminpb.Event]) error {
 	for e := range s.ring.FollowRecent(stream.Context(), age) {
 		if err := stream.Send(eventOf(e)); err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -38,7 +38,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Snapshot](ctx)
-		s := service{node: node, ring: eventlog.NewRing(), past: NewHistory()}
+		s := service{node: node, ring: core.NewEventRing(), past: NewHistory()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 
 		first := (<-stream.out).GetTimeMs()
@@ -67,7 +67,7 @@ func TestWatchRate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
 		stream := newStream[adminpb.Snapshot](t.Context())
-		s := service{node: node, ring: eventlog.NewRing(), past: NewHistory()}
+		s := service{node: node, ring: core.NewEventRing(), past: NewHistory()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 		seen := 0
 		read := started(func() error {
@@ -107,7 +107,7 @@ func TestWatchRate(t *testing.T) {
 // falls two batches behind.
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: eventlog.NewRing()}
+		s := service{ring: core.NewEventRing()}
 		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("long ago"))
 		s.ring.Add(time.Now().Add(-time.Second), noticeWith("just now"))
 		stream := newStream[adminpb.Event](t.Context())
@@ -117,13 +117,13 @@ func TestFollowLosesNothing(t *testing.T) {
 		if got := (<-stream.out).GetSeq(); got != 2 {
 			t.Fatalf("the first event is %d, want 2: 1 is too old", got)
 		}
-		for seq := uint64(3); seq < 3+2*eventlog.FollowBatch; seq++ {
+		for seq := uint64(3); seq < 3+2*core.FollowBatch; seq++ {
 			s.ring.Add(time.Now(), noticeWith(""))
 			if seq%3 == 0 { // lets the server run now and then, while the reader falls behind
 				synctest.Wait()
 			}
 		}
-		for seq := uint64(3); seq < 3+2*eventlog.FollowBatch; seq++ {
+		for seq := uint64(3); seq < 3+2*core.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
 				t.Fatalf("got event %d, want %d", got, seq)
 			}
@@ -132,8 +132,8 @@ func TestFollowLosesNothing(t *testing.T) {
 		// A new event is delivered even if it seems too old, and even if the ring is closed right after it.
 		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("a clock was set back"))
 		s.ring.Close()
-		if got := (<-stream.out).GetSeq(); got != 3+2*eventlog.FollowBatch {
-			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*eventlog.FollowBatch)
+		if got := (<-stream.out).GetSeq(); got != 3+2*core.FollowBatch {
+			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*core.FollowBatch)
 		}
 		if err := <-end; err != nil {
 			t.Error(err)
@@ -144,7 +144,7 @@ func TestFollowLosesNothing(t *testing.T) {
 // If the ring drops events before a slow follower has read them, one gap event takes their place.
 func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: eventlog.NewRing()}
+		s := service{ring: core.NewEventRing()}
 		for range RingSize + 7 { // events dropped before the reader arrived are not a gap
 			s.ring.Add(time.Now(), noticeWith(""))
 		}
@@ -158,14 +158,14 @@ func TestFollowReportsAGap(t *testing.T) {
 		for range RingSize { // replaces every event in the ring
 			s.ring.Add(time.Now(), noticeWith(""))
 		}
-		for seq := uint64(9); seq < 8+eventlog.FollowBatch; seq++ {
+		for seq := uint64(9); seq < 8+core.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
 				t.Fatalf("got event %d, want %d", got, seq)
 			}
 		}
 		e := <-stream.out
-		// Events 8 to 7+eventlog.FollowBatch were delivered, and the ring now begins at RingSize+8.
-		// The gap thus covers RingSize-eventlog.FollowBatch = 9744 events.
+		// Events 8 to 7+core.FollowBatch were delivered, and the ring now begins at RingSize+8.
+		// The gap thus covers RingSize-core.FollowBatch = 9744 events.
 		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
 			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
 			t.Errorf("got %v, want a gap warning about 9744 events", e)

@@ -2,7 +2,7 @@
 // (B10). It also decides which providers need a connection. docs/reference/services.md describes the
 // behavior that users see.
 //
-// The package is pure, so it must not perform I/O or read a clock. Package balancer drives it. To print
+// The package is pure, so it must not perform I/O or read a clock. Package upstream drives it. To print
 // the policy's results in a model of replicas and queues, run:
 //
 //	go test ./node/internal/balance -run . -v

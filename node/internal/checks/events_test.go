@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 )
 
@@ -24,7 +24,7 @@ func TestEveryEventHasACounter(t *testing.T) {
 	}
 	for _, row := range rows {
 		kind := gossip.Kind(row[1])
-		if kind != eventlog.KindGap && !slices.Contains(gossip.Kinds(), kind) {
+		if kind != core.KindGap && !slices.Contains(gossip.Kinds(), kind) {
 			t.Errorf("gossip.Kinds lacks %s, so it has no counter", kind)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/latency"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -112,7 +111,7 @@ func workedExample(t *testing.T) string {
 		fmt.Fprintf(&b, "| %s | %g | %s |\n", latency.Letter(i, len(groups)), g.LabelMS(), strings.Join(stacks[i], ", "))
 	}
 	var list []string
-	for _, p := range order.Of(stacks) {
+	for _, p := range latency.QueryOrder(stacks) {
 		list = append(list, p.Peer)
 	}
 	fmt.Fprintf(&b, "\nWithout shuffling, peers are taken from the end of each group, which gives this query order:\n%s.\n",

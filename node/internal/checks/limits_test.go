@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/host"
@@ -20,20 +19,15 @@ import (
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/node/internal/transport"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/sim"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -55,8 +49,8 @@ var userLimits = []limitGroup{
 		{"Active peers per node", gossip.MaxActive, ""},
 		{"Entries in the address cache", gossip.MaxReserve, ""},
 		{"Lifetime of an address cache entry", gossip.ReserveLife, ""},
-		{"Members with a certificate revocation in the last 30 days", revocations.Max, ""},
-		{"Of those, members that joined with the tokens of one node", revocations.MaxPerIssuer, ""},
+		{"Members with a certificate revocation in the last 30 days", records.MaxCertRevocations, ""},
+		{"Of those, members that joined with the tokens of one node", records.MaxCertRevocationsPerIssuer, ""},
 	}},
 	{"Names and addresses", []limit{
 		{"Length of a node or network name", pki.MaxName, "characters"},
@@ -73,9 +67,9 @@ var userLimits = []limitGroup{
 		{"Length of a tag key", pki.MaxTagKey, "characters"},
 		{"Size of a tag value", pki.MaxTagValue, "bytes"},
 		{"Size of a broadcast payload", pki.MaxBroadcast, "bytes"},
-		{"Retention period for delivering a broadcast to new or returning members", broadcasts.Life, ""},
-		{"Broadcasts per member during the retention period", broadcasts.MaxOfOne, ""},
-		{"Broadcasts from all members during the retention period", broadcasts.Max, ""},
+		{"Retention period for delivering a broadcast to new or returning members", records.BroadcastLife, ""},
+		{"Broadcasts per member during the retention period", records.MaxBroadcastsOfOne, ""},
+		{"Broadcasts from all members during the retention period", records.MaxBroadcasts, ""},
 		{"Event handlers (`[[on]]`) per node", config.MaxHandlers, ""},
 		{"Broadcasts and other events queued for one handler, except member events", 256, ""},
 	}},
@@ -86,20 +80,20 @@ var userLimits = []limitGroup{
 		{"Maximum standing token lifetime", pki.MaxStandingLife, ""},
 		{"Size of a token label", pki.MaxLabel, "bytes"},
 		{"Addresses per token", pki.MaxTokenAddresses, ""},
-		{"Token records (nominations) stored on a node", tokens.MaxNominations, ""},
-		{"Token records stored for one issuer", tokens.MaxOfOne, ""},
+		{"Token records (nominations) stored on a node", records.MaxNominations, ""},
+		{"Token records stored for one issuer", records.MaxNominationsOfOne, ""},
 		{"Length of an admission chain", pki.MaxDepth, ""},
-		{"Evictions and standing tokens, combined", rulings.Max, ""},
+		{"Evictions and standing tokens, combined", records.MaxRevocations, ""},
 		{"Size of an eviction reason", pki.MaxReason, "bytes"},
 		{"Descendant branches that one eviction can keep (one fewer if its signer did not admit the node)", pki.MaxKept, ""},
 		{"Members that the revocation of a standing token can keep (one fewer if its signer did not issue it)", pki.MaxKept - 1, ""},
-		{"Admission records on a node", admissions.Max, ""},
+		{"Admission records on a node", records.MaxAdmissions, ""},
 		{"Former names in an admission record", 8, ""},
 	}},
 	{"Roles", []limit{
 		{"Length of a role name", pki.MaxName, "characters"},
 		{"Roles in one grant, to hold or to grant", pki.MaxRoles, ""},
-		{"Grants in a network, one for each signer and member or token", roles.Max, ""},
+		{"Grants in a network, one for each signer and member or token", records.MaxGrants, ""},
 	}},
 	{"Registration", []limit{
 		{"Join timeout", host.JoinTimeout, ""},
@@ -132,7 +126,7 @@ var userLimits = []limitGroup{
 	{"Queries", []limit{
 		{"Maximum fan-out", fanout.MaxFanout, ""},
 		{"Members and answers in one result", fanout.MaxMembers, ""},
-		{"Members that have run a restricted handler in the last 5.5 minutes", replay.MaxSenders, ""},
+		{"Members that have run a restricted handler in the last 5.5 minutes", engine.MaxReplaySenders, ""},
 		{"Maximum timeout", fanout.MaxBudget, ""},
 		{"Default timeout", fanout.DefaultBudget, ""},
 		{"Size of a query payload", fanout.MaxQuestion, "bytes"},
@@ -199,12 +193,12 @@ var protocolLimits = []limitGroup{
 		{"Records of other members in a `Join` response", gossip.MaxIntroduced, ""},
 		{"Suspicion hints per message", gossip.MaxHints, ""},
 		{"Leave notices per message", gossip.MaxLeaveNotices, ""},
-		{"Nominations per response", tokens.MaxBatch, ""},
+		{"Nominations per response", records.MaxNominationBatch, ""},
 	}},
 	{"Tokens and certificates", []limit{
 		{"Recent uses listed per token", pki.MaxUsers, ""},
 		{"Length of an encoded token", pki.MaxToken, "characters"},
-		{"Token uses that the issuing node remembers", tokens.MaxClaims, ""},
+		{"Token uses that the issuing node remembers", records.MaxClaims, ""},
 		{"Size of a certificate", pki.MaxLeaf, "bytes"},
 		{"Time by which a new certificate is backdated", pki.LeafBackdate, ""},
 	}},

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // Values of the peer's count before it has arrived, and when it never will.
@@ -64,7 +64,7 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	fail := func(err error) error {
 		_, _ = next.Close(), decided.Close()
 		// The cause may be that the peer closed the stream, which arrives later through the relay.
-		chans.Sleep(c.open, closeWait)
+		base.Sleep(c.open, closeWait)
 		return cmp.Or(c.open.Err(), err)
 	}
 
@@ -131,7 +131,7 @@ func (c *movable) update(f func()) {
 	f()
 	if c.read > c.count {
 		_ = c.Conn.Close() // Read reports the mismatch
-	} else if c.read == c.count && !chans.Closed(c.drained) {
+	} else if c.read == c.count && !base.IsClosed(c.drained) {
 		c.in = c.next
 		_ = c.in.SetReadDeadline(c.readBy)
 		close(c.drained)
@@ -142,10 +142,10 @@ func (c *movable) update(f func()) {
 func (c *movable) Read(b []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
-	if !chans.Closed(c.drained) {
+	if !base.IsClosed(c.drained) {
 		// If the reads have switched meanwhile, an empty result is only the interruption, and the next socket has the
 		// data.
-		if n, err := c.readFirst(b); n > 0 || !chans.Closed(c.drained) {
+		if n, err := c.readFirst(b); n > 0 || !base.IsClosed(c.drained) {
 			return n, err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -188,7 +188,7 @@ func (s *Session) receiveOffer(r io.Reader) error {
 // attempt opens a socket to the peer by TCP simultaneous open, and moves the connection there.
 func (s *Session) attempt(to netip.AddrPort) error {
 	if s.inbound() { // the handshake took one round trip, and the caller dials when it has the offer
-		chans.Sleep(s.open, time.Since(s.began)/2)
+		base.Sleep(s.open, time.Since(s.began)/2)
 	}
 	ctx, cancel := context.WithTimeout(s.open, AttemptTime)
 	defer cancel()
@@ -199,7 +199,7 @@ func (s *Session) attempt(to netip.AddrPort) error {
 			s.origin.Tune(socket)
 			return s.move(socket, prover{s.key, s.inbound()}, time.Now().Add(AttemptTime))
 		}
-		if !chans.Sleep(ctx, time.Until(nextDial)) || ctx.Err() != nil {
+		if !base.Sleep(ctx, time.Until(nextDial)) || ctx.Err() != nil {
 			break
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 const (
@@ -109,7 +109,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 	seen := false
 	ctx := w.ctx
 	if !isLookup(r.Name) {
-		ctx = interim.With(ctx, func(soFar Response) {
+		ctx = base.WithInterim(ctx, func(soFar Response) {
 			early := out
 			early.interim = true
 			early.response.Answers = slices.Clone(soFar.Answers) // the carrier goes on changing its list

@@ -2,7 +2,8 @@
 //
 // In a small network, the originating node sends a query to each member directly. In a large one, every
 // node runs its handler and forwards the query to its active peers. A query with an explicit fan-out
-// samples the network instead. Every query has a random ID, by which nodes recognize duplicates.
+// samples the network instead. Every query has a random ID, by which nodes recognize duplicates. A
+// [ReplayGuard] makes sure that a node acts on a signed query at most once, also across restarts.
 //
 // The package owns the routing, limits and coverage of queries. It must not open connections or
 // read the state machine: it reaches peers through a [Carrier].
@@ -22,8 +23,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -63,10 +63,10 @@ type Tagged interface{ Tags() map[string]string }
 // receives from peers. It is safe for concurrent use.
 type Engine struct {
 	cfg    Config
-	panics *panics.Recoverer
+	panics *base.Recoverer
 
 	// Served holds the running queries of other members. Lookups are left out, because their senders repeat them.
-	Served tasks.Set
+	Served base.TaskSet
 
 	mu       sync.Mutex
 	deferred bool // see Defer
@@ -78,7 +78,7 @@ type Engine struct {
 
 // New returns an engine with the built-in [fanout.Who] handler registered.
 func New(cfg Config) *Engine {
-	e := &Engine{cfg: cfg, panics: panics.New(cfg.Log), handlers: map[string]Handler{}, seen: newSeen(), by: map[pki.ID]load{}}
+	e := &Engine{cfg: cfg, panics: base.NewRecoverer(cfg.Log), handlers: map[string]Handler{}, seen: newSeen(), by: map[pki.ID]load{}}
 	e.handlers[fanout.Who] = func(context.Context, []byte) ([]byte, error) { return nil, nil }
 	return e
 }
@@ -211,7 +211,7 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 	}
 	defer w.end()
 	if w.served != nil {
-		defer func() { w.served.End(tasks.IsCut(w.ctx)) }()
+		defer func() { w.served.End(base.IsCut(w.ctx)) }()
 	}
 	if err := accepted(false); err != nil {
 		return Response{}, err

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -25,13 +25,13 @@ func TestReportsHoldOnlyFinalAnswers(t *testing.T) {
 			return []byte("real"), nil
 		}))
 		testutil.NoError(t, origin.engine.Handle("load", func(ctx context.Context, _ []byte) ([]byte, error) {
-			if _, report := interim.Take[[]fanout.Answer](ctx); report != nil {
+			if _, report := base.TakeInterim[[]fanout.Answer](ctx); report != nil {
 				t.Error("the handler's context leads to the query's reports")
 			}
 			return []byte("own"), nil
 		}))
 		var reported []string
-		ctx := interim.With(context.Background(), func(answers []fanout.Answer) {
+		ctx := base.WithInterim(context.Background(), func(answers []fanout.Answer) {
 			for _, a := range answers {
 				reported = append(reported, string(a.Body))
 			}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -23,7 +23,7 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 		return nil, nil
 	}
 
-	ctx, report := interim.Take[[]fanout.Answer](ctx)
+	ctx, report := base.TakeInterim[[]fanout.Answer](ctx)
 	ctx, t := e.admit(ctx, from, r)
 
 	e.mu.Lock()

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // noText is an error type whose Error method panics on a nil pointer.
@@ -42,7 +42,7 @@ func TestHandlersThatPanic(t *testing.T) {
 					h := Handler(func(context.Context, []byte) ([]byte, error) { return []byte("well"), nil })
 					if i < 2 { // the asker and one of its three peers
 						h = c.handler
-						e.panics = panics.New(logger)
+						e.panics = base.NewRecoverer(logger)
 					}
 					if err := e.Handle("first", h); err != nil {
 						t.Fatal(err)

@@ -17,7 +17,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -38,20 +37,22 @@ var regionShares = []float64{.30, .25, .20, .10, .10, .05}
 type policy struct {
 	name   string
 	ranked bool
-	list   func(r *rand.Rand, near []int, groups [][]int) []order.Place[int]
+	list   func(r *rand.Rand, near []int, groups [][]int) []latency.Position[int]
 }
 
 var policies = []policy{
-	{"near first", false, func(_ *rand.Rand, near []int, _ [][]int) []order.Place[int] { return order.Append(nil, near) }},
-	{"far first", false, func(_ *rand.Rand, near []int, _ [][]int) []order.Place[int] {
+	{"near first", false, func(_ *rand.Rand, near []int, _ [][]int) []latency.Position[int] {
+		return latency.AppendUnmeasured(nil, near)
+	}},
+	{"far first", false, func(_ *rand.Rand, near []int, _ [][]int) []latency.Position[int] {
 		far := slices.Clone(near)
 		slices.Reverse(far)
-		return order.Append(nil, far)
+		return latency.AppendUnmeasured(nil, far)
 	}},
-	{"random", false, func(r *rand.Rand, near []int, _ [][]int) []order.Place[int] {
+	{"random", false, func(r *rand.Rand, near []int, _ [][]int) []latency.Position[int] {
 		list := slices.Clone(near)
 		r.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-		return order.Append(nil, list)
+		return latency.AppendUnmeasured(nil, list)
 	}},
 	{"this order", false, shuffled},
 	{ours, true, shuffled},
@@ -61,9 +62,9 @@ var policies = []policy{
 const ours = "this order, rotated start"
 
 // shuffled builds the virtual query order from the latency groups, after shuffling them.
-func shuffled(r *rand.Rand, _ []int, groups [][]int) []order.Place[int] {
-	order.Shuffle(groups, r)
-	return order.Of(groups)
+func shuffled(r *rand.Rand, _ []int, groups [][]int) []latency.Position[int] {
+	latency.ShuffleGroups(groups, r)
+	return latency.QueryOrder(groups)
 }
 
 // A graph holds each node's view, and the round-trip time between any two nodes.
@@ -178,7 +179,7 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 	var peers []Peer
 	for _, place := range p.list(r, g.near[of], g.groups[of]) {
 		d := milliseconds(g.rtt(of, place.Peer))
-		peer := Peer{ID: idOf(place.Peer), Rank: order.Unmeasured, Distance: d, P99: d + d/2}
+		peer := Peer{ID: idOf(place.Peer), Rank: latency.Unmeasured, Distance: d, P99: d + d/2}
 		if p.ranked {
 			peer.Rank = place.Group
 		}

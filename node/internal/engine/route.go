@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A Peer is a node to which a query can be forwarded. Peers come from the local node's query order.
 type Peer struct {
 	ID       pki.ID
-	Rank     int           // index of its latency group (0 is the farthest), or order.Unmeasured
+	Rank     int           // index of its latency group (0 is the farthest), or latency.Unmeasured
 	Distance time.Duration // estimated RTT; zero if not measured
 	P99      time.Duration // 99th percentile RTT
 
@@ -173,6 +173,6 @@ func (w *work) fallBack() {
 // rotate returns the order starting at a random pair of latency groups, so that nodes that ask only
 // a few peers still use every group.
 func rotate(peers []Peer, random *rand.Rand) []Peer {
-	places := lists.Map(peers, func(p Peer) order.Place[Peer] { return order.Place[Peer]{Peer: p, Group: p.Rank} })
-	return lists.Map(order.Rotate(places, random), func(p order.Place[Peer]) Peer { return p.Peer })
+	places := lists.Map(peers, func(p Peer) latency.Position[Peer] { return latency.Position[Peer]{Peer: p, Group: p.Rank} })
+	return lists.Map(latency.RotateOrder(places, random), func(p latency.Position[Peer]) Peer { return p.Peer })
 }

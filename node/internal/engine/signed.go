@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/base/queryname"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -88,7 +88,7 @@ type task struct {
 func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
 	inner := r.unwrapped()
 	t, tagsMatch := inner.unwrapTags(e.cfg.Tagged)
-	ctx = queryname.With(ctx, pki.DecodeMessageName(t.name))
+	ctx = base.WithQueryName(ctx, pki.DecodeMessageName(t.name))
 	t.handler, t.name = e.handlerFor(t.name)
 	if !tagsMatch {
 		t.handler = nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -24,7 +24,7 @@ type work struct {
 	until  time.Time
 	ctx    context.Context //nolint:containedctx // ends with this query
 	cancel context.CancelFunc
-	served *tasks.Task  // nil unless the query is in Engine.Served
+	served *base.Task   // nil unless the query is in Engine.Served
 	parts  atomic.Int32 // run and the handler; the query is running until both have ended
 	held   int          // bytes reserved for answers; guarded by the engine's lock
 

@@ -4,8 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 )
 
 // absentHost is what absentMembers needs from the machine.
@@ -20,9 +19,9 @@ type absentHost interface {
 // admissions, and decides from it which members are missing and which have finished.
 type absentMembers struct {
 	part[absentHost]
-	rulings *rulings.Table // read only; signedRecords changes it
+	rulings *records.RevocationTable // read only; signedRecords changes it
 
-	table    *admissions.Table
+	table    *records.AdmissionTable
 	saveDue  bool // save at the end of this turn
 	nextSave time.Time
 
@@ -37,7 +36,7 @@ type absentMembers struct {
 }
 
 // newAbsentMembers loads the saved record of admissions. It only reads revocationRecords.
-func newAbsentMembers(p part[absentHost], revocationRecords *rulings.Table, now time.Time, saved Saved) *absentMembers {
+func newAbsentMembers(p part[absentHost], revocationRecords *records.RevocationTable, now time.Time, saved Saved) *absentMembers {
 	am := &absentMembers{part: p, rulings: revocationRecords, lastMissing: now, recoverAt: now.Add(returnPatience)}
 	am.openAdmissions(now, saved)
 	return am

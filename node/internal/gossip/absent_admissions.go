@@ -8,10 +8,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -25,15 +23,15 @@ func (am *absentMembers) openAdmissions(now time.Time, saved Saved) {
 	if saved.Admissions.Rewrite && saved.Own.Incarnation != 0 {
 		saved.Admissions.Since = now.UnixMilli()
 	}
-	am.table = admissions.New(saved.Admissions)
+	am.table = records.NewAdmissionTable(saved.Admissions)
 	am.saveDue = true
-	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
+	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b records.ClaimRecord) int {
 		return cmp.Compare(b.At, a.At)
 	})
 	// The claims name members that the table may lack, because it was lost or is younger than they are.
-	for _, c := range newestFirst[:min(len(newestFirst), admissions.Max/2)] {
-		if chain, err := pki.VerifyChainKnowing(c.Chain, am.cfg.Genesis, admissions.Trusted{}); err == nil {
-			am.recordAdmission(admissions.Record{Chain: chain, Seen: c.At * 1000, Witnessed: true})
+	for _, c := range newestFirst[:min(len(newestFirst), records.MaxAdmissions/2)] {
+		if chain, err := pki.VerifyChainKnowing(c.Chain, am.cfg.Genesis, records.TrustedLinks{}); err == nil {
+			am.recordAdmission(records.Admission{Chain: chain, Seen: c.At * 1000, Witnessed: true})
 		}
 	}
 }
@@ -45,7 +43,7 @@ func laterRoot(genesis pki.Genesis, c pki.Chain) bool {
 }
 
 // recordAdmission stores r. It reports the first sight of a root that joined after this node.
-func (am *absentMembers) recordAdmission(r admissions.Record) {
+func (am *absentMembers) recordAdmission(r records.Admission) {
 	if am.cfg.NoAdmissions || !am.table.Add(r) {
 		return
 	}
@@ -64,7 +62,7 @@ func (am *absentMembers) recordAdmission(r admissions.Record) {
 
 // recordChain stores a chain that its owner has just presented to this node.
 func (am *absentMembers) recordChain(now time.Time, c pki.Chain) {
-	am.recordAdmission(admissions.Record{Chain: c, Seen: now.UnixMilli(), Witnessed: true})
+	am.recordAdmission(records.Admission{Chain: c, Seen: now.UnixMilli(), Witnessed: true})
 }
 
 // outdateHistory has the history of evictions rebuilt when it is next needed.
@@ -76,7 +74,7 @@ func (am *absentMembers) evictionHistory() *allow.History {
 		return nil
 	}
 	if am.history == nil {
-		records := lists.Map(am.rulings.All(), func(s rulings.Sealed) pki.Ruling { return s.Ruling })
+		records := lists.Map(am.rulings.All(), func(s records.SignedRevocation) pki.Ruling { return s.Ruling })
 		am.history = allow.NewHistory(records)
 		for _, r := range am.table.All().Records {
 			if r.Used() {
@@ -88,11 +86,11 @@ func (am *absentMembers) evictionHistory() *allow.History {
 }
 
 // admissionOf returns the admission record for the owner of c, who was last seen at the given time.
-func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
-	return admissions.Record{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
+func admissionOf(c *view.Contact, seen time.Time) records.Admission {
+	return records.Admission{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
 }
 
-// recordMember stores the admission in a member record. See admissions.Record for witnessed.
+// recordMember stores the admission in a member record. See records.Admission for witnessed.
 func (am *absentMembers) recordMember(now time.Time, c *view.Contact, witnessed bool) {
 	r := admissionOf(c, now)
 	r.Witnessed = witnessed
@@ -112,7 +110,7 @@ func (am *absentMembers) noteConnection(now time.Time, c pki.Chain) {
 }
 
 // recordAdmissions stores admissions that other nodes reported.
-func (am *absentMembers) recordAdmissions(now time.Time, reported []admissions.Record) {
+func (am *absentMembers) recordAdmissions(now time.Time, reported []records.Admission) {
 	for _, r := range reported {
 		r.Former = nil // reported former names are unproven, and must not displace those that this node has seen
 		am.recordAdmission(r)
@@ -156,7 +154,7 @@ func (am *absentMembers) completeSave(s *Save) {
 }
 
 // known returns the members that this node knows of, present or absent. See [Machine.Admissions].
-func (am *absentMembers) known(now time.Time) admissions.Log {
+func (am *absentMembers) known(now time.Time) records.AdmissionLog {
 	own := admissionOf(am.host.Contact(), now)
 	own.Running = !am.host.hasLeft()
 	all := am.table.All()
@@ -178,12 +176,12 @@ func (am *absentMembers) known(now time.Time) admissions.Log {
 }
 
 // namesakes returns the current record of each member that text can refer to. See [Machine.Namesakes].
-func (am *absentMembers) namesakes(now time.Time, text string) []admissions.Record {
+func (am *absentMembers) namesakes(now time.Time, text string) []records.Admission {
 	if text == "" {
 		return nil
 	}
 	selected := am.selector(text)
-	records := am.table.ByMember(selected)
+	known := am.table.ByMember(selected)
 
 	// The table lacks this node, and a full one can lack members of the view.
 	add := func(c *view.Contact, seen time.Time, running bool) {
@@ -192,16 +190,16 @@ func (am *absentMembers) namesakes(now time.Time, text string) []admissions.Reco
 		}
 		r := admissionOf(c, seen)
 		r.Running = running
-		records[c.ID] = append(records[c.ID], r)
+		known[c.ID] = append(known[c.ID], r)
 	}
 	add(am.host.Contact(), now, true)
 	for _, e := range am.view.Entries() {
 		add(e.Contact, e.Born(), running(e))
 	}
 
-	var current []admissions.Record
-	for _, id := range slices.SortedFunc(maps.Keys(records), pki.ID.Compare) {
-		current = append(current, admissions.Current(records[id]))
+	var current []records.Admission
+	for _, id := range slices.SortedFunc(maps.Keys(known), pki.ID.Compare) {
+		current = append(current, records.CurrentAdmission(known[id]))
 	}
 	return current
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -17,7 +17,7 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	e, absence := am.view.Get(id), am.table.Absence(id)
 	inView := e != nil && e.State != view.Unheard
 	expected := len(am.table.Expected(func(other pki.ID) bool { return other == id })) > 0
-	unstarted := slices.ContainsFunc(am.unstarted(now), func(r admissions.Record) bool { return r.Chain.Subject().ID() == id })
+	unstarted := slices.ContainsFunc(am.unstarted(now), func(r records.Admission) bool { return r.Chain.Subject().ID() == id })
 	missing := absence.Silent || expected || unstarted || am.unaccounted(now, id)
 	switch {
 	case id == am.id:
@@ -36,8 +36,8 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 
 	am.cache.drop(id)
 	am.host.saveCache(now)
-	am.table.SetAbsence(id, admissions.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
-	am.table.Expect(id, admissions.Record{})
+	am.table.SetAbsence(id, records.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
+	am.table.Expect(id, records.Admission{})
 	am.saveAdmissions(now, true)
 
 	formerState := "missing"
@@ -61,7 +61,7 @@ func (am *absentMembers) unaccounted(now time.Time, id pki.ID) bool {
 	if am.host.Whole(now) || am.table.Absence(id).Left() {
 		return false
 	}
-	return slices.ContainsFunc(am.table.All().Records, func(r admissions.Record) bool {
+	return slices.ContainsFunc(am.table.All().Records, func(r records.Admission) bool {
 		return r.Chain.Subject().ID() == id && r.Chain.Mode() == pki.Server && !r.Standing()
 	})
 }

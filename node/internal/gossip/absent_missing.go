@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -38,26 +38,26 @@ func (am *absentMembers) missing(now time.Time) []Missing {
 		return nil
 	}
 	departed := am.departed(now)
-	silent = slices.DeleteFunc(silent, func(r admissions.Record) bool { return departed[r.Chain.Subject()] })
-	var live []admissions.Record
+	silent = slices.DeleteFunc(silent, func(r records.Admission) bool { return departed[r.Chain.Subject()] })
+	var live []records.Admission
 	for _, e := range am.view.Entries() {
 		if e.Server() && running(e) {
 			live = append(live, admissionOf(e.Contact, now))
 		}
 	}
-	return lists.Map(admissions.Missing(now, silent, live), missingOf)
+	return lists.Map(records.Missing(now, silent, live), missingOf)
 }
 
 // silent returns the records of the members that went silent. There are none while the network is
 // larger than the view, because a member that returns may find no place in it.
-func (am *absentMembers) silent(now time.Time) []admissions.Record {
+func (am *absentMembers) silent(now time.Time) []records.Admission {
 	if !am.host.Whole(now) {
 		return nil
 	}
-	return slices.DeleteFunc(am.table.Silent(), func(r admissions.Record) bool { return checkChain(now, am.rulings, r.Chain) != nil })
+	return slices.DeleteFunc(am.table.Silent(), func(r records.Admission) bool { return checkChain(now, am.rulings, r.Chain) != nil })
 }
 
-func missingOf(r admissions.Record) Missing {
+func missingOf(r records.Admission) Missing {
 	return Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)}
 }
 
@@ -75,20 +75,20 @@ func (am *absentMembers) lost(now time.Time) []Missing {
 
 // expected returns the members that ought to answer queries, but that the view does not list. See
 // [Machine.Expected].
-func (am *absentMembers) expected(now time.Time) []admissions.Record {
+func (am *absentMembers) expected(now time.Time) []records.Admission {
 	if !am.host.Whole(now) {
 		return nil
 	}
 	unlisted := am.table.Expected(func(id pki.ID) bool { e := am.view.Get(id); return e == nil || !e.Listed() })
-	return lists.Filter(unlisted, func(r admissions.Record) bool { return checkChain(now, am.rulings, r.Chain) == nil })
+	return lists.Filter(unlisted, func(r records.Admission) bool { return checkChain(now, am.rulings, r.Chain) == nil })
 }
 
 // unstarted returns the members that have joined but never run. See [Machine.Unstarted].
-func (am *absentMembers) unstarted(now time.Time) []admissions.Record {
+func (am *absentMembers) unstarted(now time.Time) []records.Admission {
 	if am.mode() != pki.Server || !am.host.Whole(now) { // as for expected, only such a node can tell
 		return nil
 	}
-	return lists.Filter(am.table.Unstarted(), func(r admissions.Record) bool {
+	return lists.Filter(am.table.Unstarted(), func(r records.Admission) bool {
 		return r.Chain.Subject().ID() != am.id && checkChain(now, am.rulings, r.Chain) == nil
 	})
 }
@@ -131,12 +131,12 @@ func (am *absentMembers) noteReturn(now time.Time, e *view.Entry) {
 
 // noteSilence records that a member has been declared dead because nothing was heard from it since the given time.
 func (am *absentMembers) noteSilence(id pki.ID, since time.Time) {
-	am.table.SetAbsence(id, admissions.Absence{Silent: true, Since: since.UnixMilli()})
+	am.table.SetAbsence(id, records.Absence{Silent: true, Since: since.UnixMilli()})
 }
 
 // noteLeave records that a member has left gracefully, and so is not missing.
 func (am *absentMembers) noteLeave(now time.Time, id pki.ID) {
-	am.table.SetAbsence(id, admissions.Absence{Since: now.UnixMilli()})
+	am.table.SetAbsence(id, records.Absence{Since: now.UnixMilli()})
 }
 
 // watchMembers saves which members are running. A node that crashes cannot declare dead the members that fail with it
@@ -178,8 +178,8 @@ func (am *absentMembers) reportMissing(now time.Time) {
 	}
 	am.lastMissing = now
 	var req PushRequest
-	for _, p := range missing[:min(len(missing), admissions.MaxReports)] {
-		req.Absences = append(req.Absences, admissions.Report{ID: p.ID, Absence: am.table.Absence(p.ID)})
+	for _, p := range missing[:min(len(missing), records.MaxAbsenceReports)] {
+		req.Absences = append(req.Absences, records.AbsenceReport{ID: p.ID, Absence: am.table.Absence(p.ID)})
 	}
 	everyPeer := func(*view.Entry) bool { return true }
 	for _, id := range am.pushTargets(fanOut, everyPeer) {
@@ -203,8 +203,8 @@ func (am *absentMembers) inquire(now time.Time) {
 
 	var req PushRequest
 	for _, r := range am.expected(now) {
-		if !r.Absence.Known() && len(req.Absences) < admissions.MaxReports {
-			req.Absences = append(req.Absences, admissions.Report{ID: r.Chain.Subject().ID(), Absence: admissions.Inquiry})
+		if !r.Absence.Known() && len(req.Absences) < records.MaxAbsenceReports {
+			req.Absences = append(req.Absences, records.AbsenceReport{ID: r.Chain.Subject().ID(), Absence: records.Inquiry})
 		}
 	}
 	if len(req.Absences) == 0 {
@@ -220,17 +220,17 @@ func (am *absentMembers) inquire(now time.Time) {
 //
 // Absences are not signed, because a server-mode member can already clear the resulting reports with g2g forget,
 // and cannot make a running member count as missing.
-func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []admissions.Report) {
-	var corrections []admissions.Report
+func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []records.AbsenceReport) {
+	var corrections []records.AbsenceReport
 	for _, r := range reports {
 		own := am.table.Absence(r.ID)
 		since := min(r.Since, now.UnixMilli()) // a report from the future would override all later ones
 		switch {
 		case r.ID == am.id || running(am.view.Get(r.ID)):
 		case own.Since > r.Since:
-			corrections = append(corrections, admissions.Report{ID: r.ID, Absence: own})
+			corrections = append(corrections, records.AbsenceReport{ID: r.ID, Absence: own})
 		case own.Since < since && r.Known():
-			am.table.SetAbsence(r.ID, admissions.Absence{Silent: r.Silent, Dismissed: r.Dismissed, Since: since})
+			am.table.SetAbsence(r.ID, records.Absence{Silent: r.Silent, Dismissed: r.Dismissed, Since: since})
 		}
 	}
 	if len(corrections) > 0 && am.view.Get(from) != nil {
@@ -239,9 +239,9 @@ func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []admi
 }
 
 // departed returns the short-lived members that are presumed to have finished, among those that are
-// silent and the given absent ones. See [admissions.Table.Departed].
-func (am *absentMembers) departed(now time.Time, absent ...admissions.Record) map[pki.Key]bool {
-	var live []admissions.Record
+// silent and the given absent ones. See [records.AdmissionTable.Departed].
+func (am *absentMembers) departed(now time.Time, absent ...records.Admission) map[pki.Key]bool {
+	var live []records.Admission
 	if am.mode() == pki.Server {
 		live = append(live, admissionOf(am.host.Contact(), now))
 	}
@@ -253,7 +253,7 @@ func (am *absentMembers) departed(now time.Time, absent ...admissions.Record) ma
 		diedSilently := e.State == view.Dead && e.Reason == "silent" && e.Listed()
 		cutOff := running(e) && e.Unreachable
 		if diedSilently || cutOff {
-			r.Absence = admissions.Absence{Silent: true, Since: r.Seen}
+			r.Absence = records.Absence{Silent: true, Since: r.Seen}
 			absent = append(absent, r)
 		}
 		responds := running(e) && !e.Unreachable
@@ -271,7 +271,7 @@ func (am *absentMembers) departed(now time.Time, absent ...admissions.Record) ma
 func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 	// Only a connected node with a whole view can conclude that a member which it does not list is gone.
 	informed := am.host.Whole(now) && len(am.host.ActivePeers()) > 0 && am.recoverAt.IsZero()
-	var absent []admissions.Record
+	var absent []records.Admission
 	for _, a := range am.cache.entries {
 		r, e := am.table.Get(a.Chain), am.view.Get(a.ID)
 		gone := informed
@@ -280,7 +280,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 			gone = e.State.Fallen()
 		}
 		if !r.Chain.IsZero() && gone && now.Sub(time.UnixMilli(r.Seen)) > departureDelay {
-			r.Absence = admissions.Absence{Since: r.Seen}
+			r.Absence = records.Absence{Since: r.Seen}
 			absent = append(absent, r)
 		}
 	}
@@ -298,7 +298,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 
 	for _, r := range absent {
 		id := r.Chain.Subject().ID()
-		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&
+		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > records.StandingPatience &&
 			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
 		finished := departed[r.Chain.Subject()] || replaced
 		safeToDrop := hasPermanentServer && finished

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -219,10 +219,10 @@ func TestAbsenceReportsAreValidated(t *testing.T) {
 	}
 
 	// The liar reports every member as silent since a year from now.
-	var lies []admissions.Report
+	var lies []records.AbsenceReport
 	for _, b := range nw.nodes {
-		absence := admissions.Absence{Silent: true, Since: nw.now.AddDate(1, 0, 0).UnixMilli()}
-		lies = append(lies, admissions.Report{ID: b.identity.ID(), Absence: absence})
+		absence := records.Absence{Silent: true, Since: nw.now.AddDate(1, 0, 0).UnixMilli()}
+		lies = append(lies, records.AbsenceReport{ID: b.identity.ID(), Absence: absence})
 	}
 	a.step(func() { a.Receive(nw.now, liar.ID(), PushRequest{Absences: lies}) })
 	expectMissing(t, "after a report of running members", nw.nodes[:1], gone)

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -15,7 +15,7 @@ import (
 // went silent together. The three stay missing across a restart, until they return or are forgotten.
 func TestSilentMembersAreMissingUntilTheyReturn(t *testing.T) {
 	h := newFakeHost()
-	table := rulings.New(h.cfg.Identity.Key(), nil)
+	table := records.NewRevocationTable(h.cfg.Identity.Key(), nil)
 	am := newAbsentMembers(fakePart[absentHost](h), table, startTime, Saved{})
 	now := startTime.Add(time.Minute)
 	expectMissingNames := func(when string, want ...string) {

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -40,7 +39,7 @@ type peerState struct {
 	broken time.Time // when it was last probed because of a closed connection
 	lost   uint64    // its incarnation, if it became unreachable while active
 
-	summary summary.Peer
+	summary SentSignature
 	data    dataReport
 
 	givingChanged bool // replication was turned on or off after this node last began an exchange with it

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -66,12 +66,12 @@ func TestCalmViewSlowsExchanges(t *testing.T) {
 			a.learn(nw.now, a.ID(), b.Contact())
 		},
 		"a peer's nomination": func(nw *testNetwork, a *testNode) {
-			_, n, err := tokens.NewNomination(randomReader{nw.random}, a.identity, nw.genesis.Network(), nw.now, nomination)
+			_, n, err := records.NewNomination(randomReader{nw.random}, a.identity, nw.genesis.Network(), nw.now, nomination)
 			if err != nil {
 				t.Fatal(err)
 			}
 			a.send(nw.now, a.active.ids[0], PullRequest{Kind: Nominations})
-			a.Reply(nw.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
+			a.Reply(nw.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []records.SignedNomination{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
 		},
 	} {
 		nw, a := setup(true)

@@ -3,8 +3,8 @@ package gossip
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -121,12 +121,12 @@ func (tn *testNode) checkMessage(to pki.ID, m Message) {
 	case HintResponse:
 		maxRecords, indexLimit = MaxContacts, MaxHints+len(m.Contacts)
 	case PullRequest:
-		if len(m.Versions) > tokens.MaxNominations {
-			t.Fatalf("%s sends %d versions, want at most %d", tn.name, len(m.Versions), tokens.MaxNominations)
+		if len(m.Versions) > records.MaxNominations {
+			t.Fatalf("%s sends %d versions, want at most %d", tn.name, len(m.Versions), records.MaxNominations)
 		}
 	case PullResponse:
-		if len(m.Nominations) > tokens.MaxBatch {
-			t.Fatalf("%s sends %d nominations, want at most %d", tn.name, len(m.Nominations), tokens.MaxBatch)
+		if len(m.Nominations) > records.MaxNominationBatch {
+			t.Fatalf("%s sends %d nominations, want at most %d", tn.name, len(m.Nominations), records.MaxNominationBatch)
 		}
 	}
 	if notices := len(carriedNotices(m)); notices > MaxLeaveNotices {

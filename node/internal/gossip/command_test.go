@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -220,8 +220,8 @@ func revokeCommand(s *script, a *testNode, args []string) {
 // nominationsCommand implements "nominations a", which prints the nominations that a holds.
 func nominationsCommand(s *script, a *testNode, _ []string) {
 	list := slices.Clone(a.records.tokens.Nominations())
-	name := func(n tokens.Sealed) string { return s.replaceIDs(n.TokenID().String()) }
-	slices.SortFunc(list, func(x, y tokens.Sealed) int { return cmp.Compare(name(x), name(y)) })
+	name := func(n records.SignedNomination) string { return s.replaceIDs(n.TokenID().String()) }
+	slices.SortFunc(list, func(x, y records.SignedNomination) int { return cmp.Compare(name(x), name(y)) })
 	for _, n := range list {
 		s.printf("%s: %s by %s, used %d of %d, revoked %t, version %d", a.name, name(n), n.Nominator.ID(), n.Used, n.Uses, n.RevokedAt != 0, n.Version)
 	}

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -50,47 +49,47 @@ func (m *Machine) divergence(e *view.Entry) (distance float64, comparable bool) 
 //
 // Every change to the samples that this node has loaded signs a manifest with a new version, so no earlier report
 // can equal the new hash.
-func (m *Machine) dataSync(e *view.Entry) summary.Sync {
+func (m *Machine) dataSync(e *view.Entry) Sync {
 	if e == nil || e.State != view.Alive {
-		return summary.Unknown
+		return SyncUnknown
 	}
 	report, current := m.currentDataReport(e.ID)
 	switch {
 	case !current:
-		return summary.Unknown
+		return SyncUnknown
 	case !report.gives:
-		return summary.Off
+		return SyncOff
 	}
-	return summary.Compare(contentOf(m.dataHash, m.ownSummary.Full()), contentOf(report.hash, e.Summary))
+	return CompareData(contentOf(m.dataHash, m.ownSummary.Full()), contentOf(report.hash, e.Summary))
 }
 
 // contentOf combines a node's content hash with the count in its data signature, which may be nil.
-func contentOf(hash uint64, s *view.Summary) summary.Content {
+func contentOf(hash uint64, s *view.Summary) DataContent {
 	if s == nil {
-		return summary.Content{Hash: hash}
+		return DataContent{Hash: hash}
 	}
-	return summary.Content{Hash: hash, Count: s.Count, Counted: true}
+	return DataContent{Hash: hash, Count: s.Count, Counted: true}
 }
 
 // overallDataSync returns the verdict on all active peers, including those that a snapshot does not list yet, and those
 // that have just stopped responding.
-func (m *Machine) overallDataSync() summary.Sync {
+func (m *Machine) overallDataSync() Sync {
 	if !m.cfg.Gives || m.mode() != pki.Server {
-		return summary.Off
+		return SyncOff
 	}
 
-	verdicts := make([]summary.Sync, len(m.active.ids))
+	verdicts := make([]Sync, len(m.active.ids))
 	for i := range verdicts {
 		verdicts[i] = m.dataSync(m.linked(i))
 		// An equal hash is evidence that a peer has the latest change. To be excused from that change, a peer must
 		// have said afterward that it does not replicate.
-		if verdicts[i] == summary.Off && m.active.links[i].state.data.ownHash != m.dataHash {
-			verdicts[i] = summary.Unknown
+		if verdicts[i] == SyncOff && m.active.links[i].state.data.ownHash != m.dataHash {
+			verdicts[i] = SyncUnknown
 		}
 	}
 	if len(m.unresolvedLinks()) > 0 {
-		verdicts = append(verdicts, summary.Unknown)
+		verdicts = append(verdicts, SyncUnknown)
 	}
 
-	return summary.Overall(verdicts)
+	return OverallSync(verdicts)
 }

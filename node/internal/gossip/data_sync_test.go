@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -22,7 +21,7 @@ func replicatingNetwork(t *testing.T) (nw *testNetwork, observer, same, off *tes
 	}
 	nw.advance(3 * time.Minute)
 	observer = nw.nodes[0]
-	if got := observer.overallDataSync(); got != summary.Same {
+	if got := observer.overallDataSync(); got != SyncSame {
 		t.Fatalf("the verdict is %s, want same", got)
 	}
 	return nw, observer, nw.nodes[1], nw.nodes[2]
@@ -51,7 +50,7 @@ func TestOutdatedDataReportsProveNothing(t *testing.T) {
 	} {
 		nw, observer, _, off := replicatingNetwork(t)
 		outdate(nw, observer, off)
-		if got := observer.overallDataSync(); got != summary.Unknown {
+		if got := observer.overallDataSync(); got != SyncUnknown {
 			t.Errorf("after a peer %s, the verdict is %s, want unknown", name, got)
 		}
 	}
@@ -81,7 +80,7 @@ func TestSuspendedPeerIsAwaited(t *testing.T) {
 			observer.takeDataReport(other.ID(), true, 8)
 
 			observer.step(func() { observer.unreached(nw.now, peer.ID()) })
-			if got := observer.overallDataSync(); got != summary.Unknown {
+			if got := observer.overallDataSync(); got != SyncUnknown {
 				t.Fatalf("after the suspension, the verdict is %s, want unknown", got)
 			}
 
@@ -89,7 +88,7 @@ func TestSuspendedPeerIsAwaited(t *testing.T) {
 				nw.partitioned = func(_, _ *testNode) bool { return false }
 			}
 			nw.waitFor(time.Minute, func() string {
-				if got := observer.overallDataSync(); got != summary.Same {
+				if got := observer.overallDataSync(); got != SyncSame {
 					return "the verdict is " + string(got)
 				}
 				return ""
@@ -131,13 +130,13 @@ func TestTurningReplicationOnIsAnnounced(t *testing.T) {
 		},
 	} {
 		nw, first, second, off := replicatingNetwork(t)
-		if got := off.overallDataSync(); got != summary.Off {
+		if got := off.overallDataSync(); got != SyncOff {
 			t.Errorf("the verdict of a node that does not replicate is %s, want off", got)
 		}
 		off.step(func() { turnOn(off) })
 		nw.advance(300 * time.Millisecond)
 		for _, observer := range []*testNode{first, second} {
-			if got := observer.dataSync(observer.view.Get(off.ID())); got != summary.Same {
+			if got := observer.dataSync(observer.view.Get(off.ID())); got != SyncSame {
 				t.Errorf("after %s, %s considers the peer %s, want same", name, observer.name, got)
 			}
 		}
@@ -185,7 +184,7 @@ func TestClientIsNeverInSync(t *testing.T) {
 		client.Give(true)
 	})
 	nw.advance(10 * time.Second)
-	if got := client.overallDataSync(); got != summary.Off {
+	if got := client.overallDataSync(); got != SyncOff {
 		t.Errorf("the verdict is %s, want off", got)
 	}
 }

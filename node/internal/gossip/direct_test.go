@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 )
 
 // stall stops the node's heartbeats. It keeps answering calls.
@@ -19,7 +19,7 @@ func (tn *testNode) resumeHeartbeats() { tn.step(func() { tn.nextHeartbeat = tn.
 func (nw *testNetwork) allListAsStalled(victim *testNode) func() string {
 	return func() string {
 		for _, a := range nw.nodes {
-			if e := a.view.Get(victim.ID()); a != victim && (e.State != view.Dead || e.Reason != stale.Stalled.String()) {
+			if e := a.view.Get(victim.ID()); a != victim && (e.State != view.Dead || e.Reason != liveness.Stalled.String()) {
 				return a.name + " lists the stalled node as " + e.State.String() + " " + e.Reason
 			}
 		}

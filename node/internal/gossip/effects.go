@@ -5,14 +5,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Effects is what the driver must do after a turn. A driver that saves in the background must hold
-// back what depends on Save; the writer in package driver lists that.
+// back what depends on Save; the writer in package core lists that.
 type Effects struct {
 	Save    Save
 	Sends   []Send
@@ -50,14 +48,14 @@ type Send struct {
 // Save lists the changes to write to disk. Nil and empty fields change nothing.
 type Save struct {
 	Own             *Own
-	Nominations     []tokens.Sealed      // put, by token ID
-	DropNominations []pki.TokenID        // with their claims
-	Claims          []tokens.ClaimRecord // put, by token and joiner
-	Reserve         []Address            // replaces the address cache, if ReserveChanged; valid until the next turn
+	Nominations     []records.SignedNomination // put, by token ID
+	DropNominations []pki.TokenID              // with their claims
+	Claims          []records.ClaimRecord      // put, by token and joiner
+	Reserve         []Address                  // replaces the address cache, if ReserveChanged; valid until the next turn
 	ReserveChanged  bool
 	Services        []string // replaces the added seed addresses, if ServicesChanged
 	ServicesChanged bool
-	Admissions      admissions.Log
+	Admissions      records.AdmissionLog
 
 	Tables       // each replaces the saved table, if Changed is set for its kind
 	Changed      [NumRecordKinds]bool
@@ -93,12 +91,12 @@ func (a Address) String() string {
 // Saved is the state that a machine starts from: the result of all earlier saves.
 type Saved struct {
 	Own         Own
-	Nominations []tokens.Sealed
-	Claims      []tokens.ClaimRecord
+	Nominations []records.SignedNomination
+	Claims      []records.ClaimRecord
 	Reserve     []Address
 	Services    []string // seed addresses that an operator added
 	Seeds       []Seed
-	Admissions  admissions.Log
+	Admissions  records.AdmissionLog
 
 	// These are set only if the node has restarted in place.
 	Reach      *Reach

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/latency"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -341,14 +341,14 @@ func (tn *testNode) save(s Save) {
 		tn.disk.Own = own
 	}
 	for _, n := range s.Nominations {
-		tn.disk.Nominations = append(slices.DeleteFunc(tn.disk.Nominations, func(o tokens.Sealed) bool { return o.TokenID() == n.TokenID() }), n)
+		tn.disk.Nominations = append(slices.DeleteFunc(tn.disk.Nominations, func(o records.SignedNomination) bool { return o.TokenID() == n.TokenID() }), n)
 	}
 	for _, id := range s.DropNominations {
-		tn.disk.Nominations = slices.DeleteFunc(tn.disk.Nominations, func(o tokens.Sealed) bool { return o.TokenID() == id })
-		tn.disk.Claims = slices.DeleteFunc(tn.disk.Claims, func(c tokens.ClaimRecord) bool { return c.Token == id })
+		tn.disk.Nominations = slices.DeleteFunc(tn.disk.Nominations, func(o records.SignedNomination) bool { return o.TokenID() == id })
+		tn.disk.Claims = slices.DeleteFunc(tn.disk.Claims, func(c records.ClaimRecord) bool { return c.Token == id })
 	}
 	for _, c := range s.Claims {
-		if slices.ContainsFunc(tn.disk.Claims, func(o tokens.ClaimRecord) bool { return o.Token == c.Token && o.Joiner == c.Joiner }) {
+		if slices.ContainsFunc(tn.disk.Claims, func(o records.ClaimRecord) bool { return o.Token == c.Token && o.Joiner == c.Joiner }) {
 			tn.nw.t.Fatalf("%s saved the same claim twice", tn.name)
 		}
 		tn.disk.Claims = append(tn.disk.Claims, c)

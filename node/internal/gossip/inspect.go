@@ -5,7 +5,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// These methods let the simulator and package overlay inspect the machine between two calls. Their
+// These methods let the simulator and package lookup inspect the machine between two calls. Their
 // results belong to the machine and must not be kept or changed. Other callers use a Snapshot.
 
 // Entries returns the peers in the view, sorted by ID.

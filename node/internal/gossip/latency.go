@@ -4,22 +4,22 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 )
 
 type (
 	// A Place is one peer's entry in the virtual query order.
-	Place = distance.Place
+	Place = latency.Place
 
 	// A Path holds the RTT measurements for one peer.
-	Path = distance.Path
+	Path = latency.Path
 
 	// A Group is a latency group: a set of peers with similar RTTs from this node.
-	Group = distance.Group
+	Group = latency.MeasuredGroup
 
 	// A Member is one peer in a latency group.
-	Member = distance.Member
+	Member = latency.GroupMember
 )
 
 // measureTimeout limits one RTT probe, including its handshake.
@@ -62,7 +62,7 @@ func (m *Machine) measure(now time.Time) {
 // skipQuieter cancels the round-robin probes of peers that are quieter than this node, and returns the others. Each
 // would cost such a peer a handshake, and it measures the RTT itself. The tracker knows only whether this node is quiet
 // at all.
-func (m *Machine) skipQuieter(now time.Time, pings []distance.Ping) []distance.Ping {
+func (m *Machine) skipQuieter(now time.Time, pings []latency.Ping) []latency.Ping {
 	kept := pings[:0]
 	for _, p := range pings {
 		e := m.view.Get(p.To)
@@ -85,7 +85,7 @@ func (m *Machine) MeasureProviders(now time.Time, ids []pki.ID) {
 }
 
 // sendPings sends the RTT probes. A probe of several round trips gets a longer timeout.
-func (m *Machine) sendPings(now time.Time, pings []distance.Ping) {
+func (m *Machine) sendPings(now time.Time, pings []latency.Ping) {
 	for _, p := range pings {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {

@@ -1,6 +1,5 @@
 // Package gossip implements a node's gossip protocol as a deterministic state machine. It decides
-// which peers to contact, what to send them and which of their updates to accept.
-// This package is not meant for programs to import.
+// which peers to call, what to send them and which of their updates to accept.
 //
 // A [Machine] owns the view, the active peers and the address cache, and has four parts: signed
 // records, reachability, absent members and recent leaves. Its driver, such as a node's event loop or the
@@ -8,7 +7,7 @@
 //
 // The package must not use a clock, socket, file, lock, goroutine or protobuf type. It does not
 // validate network input, which package wire has done. Package liveness decides which peers have
-// failed, and package distance builds the query order.
+// failed, package latency builds the query order, and package records holds the tables of signed records.
 package gossip
 
 import (
@@ -18,12 +17,11 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
-	"github.com/g2g-net/g2g/node/internal/data/summary"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -131,7 +129,7 @@ type Machine struct {
 	hashChain  *view.Ladder
 	heartbeat  view.Beat
 	published  time.Time // when the heartbeat was produced
-	ownSummary summary.Own
+	ownSummary PublishedSignature
 	dataHash   uint64 // 0 if unknown
 	left       bool
 	suspended  bool // it has left only for a restart; see Suspend
@@ -169,7 +167,7 @@ type Machine struct {
 	pins        []pin     // least recently used first
 	crowded     time.Time // when this view or a partner's was last full
 	services    *services
-	distances   *distance.Tracker
+	distances   *latency.Tracker
 	unreachable bool // some peer in the view may be unreachable
 	renewal     renewal
 	reclaim     reclaim
@@ -216,7 +214,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	}, now)
 	m.detector.Recipients = m.successorFirst
 
-	revocationRecords := rulings.New(cfg.Identity.Key(), saved.Rulings)
+	revocationRecords := records.NewRevocationTable(cfg.Identity.Key(), saved.Rulings)
 	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)
 	m.records = newSignedRecords(newPart[recordsHost](m, partHost{m}), revocationRecords, m.absent, now, saved)
 	m.leaves = newRecentLeaves(newPart[leavesHost](m, partHost{m}))
@@ -224,7 +222,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
 	m.startWalk()
-	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
+	m.distances = latency.NewTracker(latency.TrackerConfig{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
 	m.reach.inherit(now, saved.Reach)

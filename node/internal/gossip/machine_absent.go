@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -33,7 +33,7 @@ func (m *Machine) EvictionHistory() *allow.History { return m.absent.evictionHis
 func (m *Machine) Accepted(now time.Time, c pki.Chain) { m.absent.noteConnection(now, c) }
 
 // RecordAdmissions stores admissions that other nodes reported.
-func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) {
+func (m *Machine) RecordAdmissions(now time.Time, reported []records.Admission) {
 	m.absent.recordAdmissions(now, reported)
 }
 
@@ -42,7 +42,7 @@ func (m *Machine) SetListed(ids []pki.ID) { m.absent.setListed(ids) }
 
 // Admissions returns the members that this node knows of, present or absent. The first record is
 // the node's own.
-func (m *Machine) Admissions(now time.Time) admissions.Log {
+func (m *Machine) Admissions(now time.Time) records.AdmissionLog {
 	known := m.absent.known(now)
 	known.RemovalsHash = m.RemovalsHash()
 	return known
@@ -50,7 +50,7 @@ func (m *Machine) Admissions(now time.Time) admissions.Log {
 
 // Namesakes returns one record for each known member, present or absent, that has or had the name text, or whose ID
 // begins with it. That can include this node.
-func (m *Machine) Namesakes(now time.Time, text string) []admissions.Record {
+func (m *Machine) Namesakes(now time.Time, text string) []records.Admission {
 	return m.absent.namesakes(now, text)
 }
 
@@ -64,7 +64,7 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 }
 
 // Absence returns why a member is not running, even if the view has dropped it.
-func (m *Machine) Absence(id pki.ID) admissions.Absence { return m.absent.table.Absence(id) }
+func (m *Machine) Absence(id pki.ID) records.Absence { return m.absent.table.Absence(id) }
 
 // Lost returns the members that are missing or went silent within Settings.DeadKeep, but that the view
 // does not list, because of a restart or their age. A member can occur more than once.
@@ -72,7 +72,7 @@ func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }
 
 // Unstarted returns the permanent servers that have joined through this node or with it as a first peer, and that it has
 // never seen run. Forget removes one. A member can occur more than once.
-func (m *Machine) Unstarted(now time.Time) []admissions.Record { return m.absent.unstarted(now) }
+func (m *Machine) Unstarted(now time.Time) []records.Admission { return m.absent.unstarted(now) }
 
 // Finished returns the members that do not respond and are presumed to be finished jobs, whether or not the view lists
 // them.
@@ -88,4 +88,4 @@ func (m *Machine) Finished(now time.Time) map[pki.ID]bool {
 
 // Expected returns the members that ought to answer queries, but that the view does not list. A view
 // that does not hold the whole network cannot determine who is absent.
-func (m *Machine) Expected(now time.Time) []admissions.Record { return m.absent.expected(now) }
+func (m *Machine) Expected(now time.Time) []records.Admission { return m.absent.expected(now) }

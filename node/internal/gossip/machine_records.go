@@ -4,10 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -70,7 +68,7 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 
 // PostponeBroadcast records that the driver did not emit the event for a broadcast. The node then
 // accepts that broadcast again after a restart. Call it only after [Machine.Leave].
-func (m *Machine) PostponeBroadcast(id broadcasts.ID) { m.records.postponeBroadcast(id) }
+func (m *Machine) PostponeBroadcast(id records.BroadcastID) { m.records.postponeBroadcast(id) }
 
 // NoteContact records a request or response from a peer.
 func (m *Machine) NoteContact(now time.Time) { m.records.noteContact(now) }
@@ -109,12 +107,12 @@ func (m *Machine) ShowRecords(now time.Time, peers []pki.ID) {
 
 // TakeCallerGrants applies the grants that a caller has presented. It ignores them until the node
 // has synchronized, because the caller may withhold the one that removed its role.
-func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Signed) {
+func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []records.SignedGrant) {
 	m.records.takeCallerGrants(now, from, list)
 }
 
 // Roles returns the immutable set of grants. Effects.Roles reports a change.
-func (m *Machine) Roles() *roles.Set { return m.records.grantSet() }
+func (m *Machine) Roles() *records.GrantSet { return m.records.grantSet() }
 
 // PlanRoles returns the grant that a request needs. Nothing changes until it is signed and passed to
 // [Machine.Grant].
@@ -157,13 +155,13 @@ func (m *Machine) Evicted(now time.Time) string { return m.records.whyEvicted(no
 
 // Facts returns what this node knows about membership, together with the admissions that other
 // nodes reported. The result can be used after the turn has ended.
-func (m *Machine) Facts(now time.Time, reported []admissions.Record) access.Facts {
+func (m *Machine) Facts(now time.Time, reported []records.Admission) access.Facts {
 	return m.records.facts(now, reported)
 }
 
 // Plan returns the revocation records that a request needs. Nothing changes until they are signed
 // and passed to [Machine.Rule].
-func (m *Machine) Plan(now time.Time, req RuleRequest, reported []admissions.Record) (access.Plan, error) {
+func (m *Machine) Plan(now time.Time, req RuleRequest, reported []records.Admission) (access.Plan, error) {
 	return m.records.plan(now, req, reported)
 }
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -55,11 +55,11 @@ func TestUselessNominationsAreNotPulledRepeatedly(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	unknownNominator := testutil.Identity("gone")
 	for range 300 {
-		_, n, err := tokens.NewNomination(randomReader{nw.random}, unknownNominator, nw.genesis.Network(), nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
+		_, n, err := records.NewNomination(randomReader{nw.random}, unknownNominator, nw.genesis.Network(), nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.disk.Nominations = append(a.disk.Nominations, tokens.Sealed{Nomination: n, Sealed: testutil.Must(n.Seal(unknownNominator))})
+		a.disk.Nominations = append(a.disk.Nominations, records.SignedNomination{Nomination: n, Sealed: testutil.Must(n.Seal(unknownNominator))})
 	}
 	a.kill()
 	a.start() // loads the nominations from its disk

@@ -3,12 +3,12 @@ package gossip
 import (
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/testhook"
+	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
 func TestMain(m *testing.M) {
 	testenv.TuneHeap(400)
-	testhook.SmallViews = true
+	view.SmallViews = true
 	m.Run()
 }

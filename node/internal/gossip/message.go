@@ -4,9 +4,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/liveness"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 )
 
 // Limits for one message. Package wire rejects more, and the machine never sends more.
@@ -130,7 +129,7 @@ type PushRequest struct {
 	Beats    []IndexedBeat
 	Reached  bool // the caller has just reached these members, which the receiver suspected
 	Parted   bool // the caller has dropped the receiver as an active peer
-	Absences []admissions.Report
+	Absences []records.AbsenceReport
 	Hashes   Hashes // with broadcasts, those of the caller's revocation records and grants
 	Records
 
@@ -144,11 +143,11 @@ type PushResponse struct{}
 // PullRequest asks for the records of one kind that the caller lacks. Each kind has its own RPC.
 type PullRequest struct {
 	Kind     RecordKind
-	Held     []uint64         // the hashes of the caller's records
-	Versions []tokens.Version // replaces Held for Nominations
-	Offered  Records          // records that the responder cannot pull
-	Hashes   Hashes           // as in a push
-	Saved    bool             // the response must wait until the responder's access records are on disk
+	Held     []uint64                    // the hashes of the caller's records
+	Versions []records.NominationVersion // replaces Held for Nominations
+	Offered  Records                     // records that the responder cannot pull
+	Hashes   Hashes                      // as in a push
+	Saved    bool                        // the response must wait until the responder's access records are on disk
 
 	// In an offer of access records, which asks for none in return.
 	Offset int // records in its earlier requests

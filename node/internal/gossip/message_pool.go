@@ -1,7 +1,7 @@
 package gossip
 
 import (
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -21,7 +21,7 @@ type Spare struct {
 
 // scratch is working memory whose content does not outlast a turn.
 type scratch struct {
-	distances distance.Scratch
+	distances latency.TrackerScratch
 	indexes   []int // view indexes of the peers that may be joined
 	ids       []byte
 	free      []int // indexes of active peers, to draw a partner from

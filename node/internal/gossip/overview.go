@@ -3,7 +3,6 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -18,7 +17,7 @@ type Overview struct {
 	Group      string        // the letter of its latency group; empty if none
 	Distance   float64
 	Comparable bool // whether Distance is valid
-	DataSync   summary.Sync
+	DataSync   Sync
 	Roles      pki.Roles
 }
 

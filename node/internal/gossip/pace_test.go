@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -250,7 +250,7 @@ func TestQuietMemberRespectsASlowerOne(t *testing.T) {
 
 	// Without a link, even an RTT probe would cost the slower member a handshake.
 	faster.deactivate(slower.ID())
-	if pings := faster.skipQuieter(nw.now, []distance.Ping{{To: slower.ID()}, {To: nw.nodes[0].ID()}}); len(pings) != 1 {
+	if pings := faster.skipQuieter(nw.now, []latency.Ping{{To: slower.ID()}, {To: nw.nodes[0].ID()}}); len(pings) != 1 {
 		t.Errorf("the faster member sends the RTT probes %v, want only the one to the normal member", pings)
 	}
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -93,7 +93,7 @@ func (t peerTable[T]) sweep(unused func(pki.ID) bool) {
 }
 
 // checkChain returns an error if a record in t revokes a chain, or if the chain has expired.
-func checkChain(now time.Time, t *rulings.Table, c pki.Chain) error {
+func checkChain(now time.Time, t *records.RevocationTable, c pki.Chain) error {
 	ends, err := t.Set().Judge(c)
 	if err != nil {
 		return err

@@ -3,7 +3,7 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -24,7 +24,7 @@ type reachHost interface {
 // relays if some cannot. It also tracks which peers depend on relays.
 type reachability struct {
 	part[reachHost]
-	distances *distance.Tracker // to find near relays and distant testers
+	distances *latency.Tracker // to find near relays and distant testers
 
 	addresses ownAddresses
 	test      reachTest
@@ -45,7 +45,7 @@ type peerReach struct {
 	relay    relayBackoff // as a relay for this node
 }
 
-func newReachability(p part[reachHost], distances *distance.Tracker, now time.Time) *reachability {
+func newReachability(p part[reachHost], distances *latency.Tracker, now time.Time) *reachability {
 	rc := &reachability{
 		part:      p,
 		distances: distances,

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -28,7 +28,7 @@ func TestCallAcrossIPVersionsCountsAsReach(t *testing.T) {
 		laptop.Addresses = []string{"[2001:db8::2]:1"}
 		e := h.connect(laptop)
 		e.Unreachable = true
-		distances := distance.New(distance.Config{View: h.view, Random: h.cfg.Random, Scratch: &distance.Scratch{}}, startTime)
+		distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
 		rc := newReachability(fakePart[reachHost](h), distances, startTime)
 		rc.relays.announced = c.relays
 		rc.test.failed = &trial{peer: laptop.ID}

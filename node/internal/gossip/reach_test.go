@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -17,7 +17,7 @@ func TestFailedReachTestLeadsToARelay(t *testing.T) {
 	relay.Addresses = []string{"198.51.100.1:1"}
 	relay.OffersRelay = true
 	h.connect(relay)
-	distances := distance.New(distance.Config{View: h.view, Random: h.cfg.Random, Scratch: &distance.Scratch{}}, startTime)
+	distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
 	rc := newReachability(fakePart[reachHost](h), distances, startTime)
 
 	// The first round only schedules the test.
@@ -69,7 +69,7 @@ func TestQuietMemberRetestsRarely(t *testing.T) {
 		peer := h.admit("peer", h.record)
 		peer.Addresses = []string{"198.51.100.1:1"}
 		h.connect(peer)
-		distances := distance.New(distance.Config{View: h.view, Random: h.cfg.Random, Scratch: &distance.Scratch{}}, startTime)
+		distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
 		rc := newReachability(fakePart[reachHost](h), distances, startTime)
 		rc.observe(peer.ID, "198.51.100.2")
 

@@ -3,9 +3,7 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -29,8 +27,8 @@ type signedRecords struct {
 	absent *absentMembers // knows the chains of members outside the view, and records those that this node admits
 
 	tables     [NumRecordKinds]recordTable // the operations on the five below
-	tokens     *tokens.Table
-	rulings    *rulings.Table
+	tokens     *records.NominationTable
+	rulings    *records.RevocationTable
 	revoked    revoked
 	broadcasts broadcastState
 	grants     grants
@@ -45,13 +43,13 @@ type signedRecords struct {
 
 // newSignedRecords loads the saved tables and begins to catch up. It takes over the table of revocation
 // records, which absent only reads.
-func newSignedRecords(p part[recordsHost], table *rulings.Table, absent *absentMembers, now time.Time, saved Saved) *signedRecords {
+func newSignedRecords(p part[recordsHost], table *records.RevocationTable, absent *absentMembers, now time.Time, saved Saved) *signedRecords {
 	sr := &signedRecords{
 		part:      p,
 		absent:    absent,
 		rulings:   table,
 		revoked:   newRevoked(now, saved.Revocations),
-		grants:    grants{Table: roles.New(p.cfg.Identity.Key(), table, saved.Grants)},
+		grants:    grants{GrantTable: records.NewGrantTable(p.cfg.Identity.Key(), table, saved.Grants)},
 		peers:     peerTable[[NumRecordKinds]pullState]{},
 		unoffered: map[*call]Records{},
 	}

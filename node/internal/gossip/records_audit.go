@@ -6,13 +6,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // auditGrants logs the grants that are new to this node.
-func (sr *signedRecords) auditGrants(old *roles.Set, taken []roles.Signed) {
+func (sr *signedRecords) auditGrants(old *records.GrantSet, taken []records.SignedGrant) {
 	for _, g := range taken {
 		subject := []any{"token", g.Token.String(), "label", g.Name}
 		id, name := sr.ownerOf(g.Chain)
@@ -62,7 +61,7 @@ func (sr *signedRecords) signedBy(signer pki.Chain) string {
 }
 
 // reportRoles reports each member in the view whose roles differ from those in the old set.
-func (sr *signedRecords) reportRoles(old *roles.Set) {
+func (sr *signedRecords) reportRoles(old *records.GrantSet) {
 	noGrants := old.IsEmpty() && sr.grants.Set().IsEmpty()
 	if sr.cfg.Terse || !sr.rolesSynchronized() || noGrants {
 		return
@@ -79,7 +78,7 @@ func (sr *signedRecords) reportRoles(old *roles.Set) {
 			// Name the signers of the new grants that are in effect.
 			_, verdicts := sr.grants.Set().Explain(c)
 			for _, v := range verdicts {
-				if v.Version != 0 && v.Why != roles.Overridden && v.Hash() != old.Held(v.Grant).Hash() {
+				if v.Version != 0 && v.Why != records.GrantOverridden && v.Hash() != old.Held(v.Grant).Hash() {
 					detail += sr.signedBy(v.SignerChain)
 				}
 			}

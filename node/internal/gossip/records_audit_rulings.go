@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,7 +33,7 @@ type priorRulings struct {
 }
 
 // priorTo returns the state that auditRulings compares with, once the table has taken list.
-func (sr *signedRecords) priorTo(list []rulings.Sealed) priorRulings {
+func (sr *signedRecords) priorTo(list []records.SignedRevocation) priorRulings {
 	prior := priorRulings{set: sr.rulings.Set(), replaced: map[rulingID]pki.Ruling{}}
 	for _, s := range list {
 		if held, ok := sr.rulings.Held(s.Sealer, s.Ruling); ok {
@@ -97,13 +97,13 @@ func (e batchEffects) newVouches(r, earlier pki.Ruling, others *pki.Rulings) []p
 }
 
 // auditRulings logs the revocation records that are new to this node.
-func (sr *signedRecords) auditRulings(prior priorRulings, taken []rulings.Sealed) {
+func (sr *signedRecords) auditRulings(prior priorRulings, taken []records.SignedRevocation) {
 	if sr.cfg.Terse {
 		return
 	}
 	var effects batchEffects
-	var all []rulings.Sealed
-	if slices.ContainsFunc(taken, func(s rulings.Sealed) bool { return len(s.Kept) > 0 }) {
+	var all []records.SignedRevocation
+	if slices.ContainsFunc(taken, func(s records.SignedRevocation) bool { return len(s.Kept) > 0 }) {
 		effects = sr.effectsSince(prior.set)
 		all = sr.rulings.All()
 	}
@@ -122,7 +122,7 @@ func (sr *signedRecords) auditRulings(prior priorRulings, taken []rulings.Sealed
 }
 
 // evictionsByOthers returns the evictions in all of the subject of s by other signers that are still members.
-func (sr *signedRecords) evictionsByOthers(s rulings.Sealed, all []rulings.Sealed) *pki.Rulings {
+func (sr *signedRecords) evictionsByOthers(s records.SignedRevocation, all []records.SignedRevocation) *pki.Rulings {
 	var found []pki.Ruling
 	for _, other := range all {
 		sameSubject := other.Node == s.Node && other.Token == s.Token
@@ -140,7 +140,7 @@ func evicts(set *pki.Rulings, c pki.Chain) bool {
 }
 
 // auditRuling logs what a record says about its subject.
-func (sr *signedRecords) auditRuling(s rulings.Sealed) {
+func (sr *signedRecords) auditRuling(s records.SignedRevocation) {
 	kind := KindVouched
 	action := "vouch signed"
 	subject := []any{"peer", s.Node.String(), "name", s.Name}
@@ -157,7 +157,7 @@ func (sr *signedRecords) auditRuling(s rulings.Sealed) {
 }
 
 // auditVouches logs the chains for which an eviction vouches.
-func (sr *signedRecords) auditVouches(s rulings.Sealed, vouches []pki.ChainPin, effects batchEffects) {
+func (sr *signedRecords) auditVouches(s records.SignedRevocation, vouches []pki.ChainPin, effects batchEffects) {
 	despite := s.Node.String()
 	if s.Node.IsZero() {
 		despite = s.Token.String()
@@ -176,7 +176,7 @@ func (sr *signedRecords) auditVouches(s rulings.Sealed, vouches []pki.ChainPin, 
 
 // reportReplacedEviction warns if s readmits a member by a mere keep. Its signer then had not seen its own earlier
 // version, because it was restored from a backup, or is the founder key and was used on another node.
-func (sr *signedRecords) reportReplacedEviction(s rulings.Sealed, earlier pki.Ruling, effects batchEffects) {
+func (sr *signedRecords) reportReplacedEviction(s records.SignedRevocation, earlier pki.Ruling, effects batchEffects) {
 	if !s.Confined || !earlier.Out {
 		return
 	}

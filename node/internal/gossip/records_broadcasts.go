@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
@@ -15,7 +14,7 @@ import (
 
 // broadcastState holds the table of broadcasts, and what remains to be delivered and saved.
 type broadcastState struct {
-	*broadcasts.Table
+	*records.BroadcastTable
 	held     []heldBroadcast
 	unsaved  bool
 	nextSave time.Time
@@ -23,7 +22,7 @@ type broadcastState struct {
 
 // A heldBroadcast waits for access records that this node may lack.
 type heldBroadcast struct {
-	broadcasts.Sealed
+	records.SignedBroadcast
 	from pki.ID // the peer that passed it on
 	at   time.Time
 }
@@ -38,7 +37,7 @@ func (sr *signedRecords) broadcastTable() recordTable {
 		take:  func(now time.Time, from pki.ID, in Records) bool { return sr.takeBroadcasts(now, from, in.Broadcasts) },
 		prune: sr.forgetBroadcasts,
 		export: func(t *Tables) {
-			t.Broadcasts = slices.DeleteFunc(sr.broadcasts.All(), func(b broadcasts.Sealed) bool { return sr.undelivered(b.ID()) })
+			t.Broadcasts = slices.DeleteFunc(sr.broadcasts.All(), func(b records.SignedBroadcast) bool { return sr.undelivered(b.ID()) })
 		},
 
 		shouldPull: sr.shouldPullBroadcasts,
@@ -49,7 +48,7 @@ func (sr *signedRecords) broadcastTable() recordTable {
 // openBroadcasts loads the saved broadcasts, to pass them on. It delivers none of them, even if their
 // IDs were lost, because only delivered broadcasts are saved.
 func (sr *signedRecords) openBroadcasts(now time.Time, saved Tables) {
-	sr.broadcasts.Table = broadcasts.New(saved.Heard)
+	sr.broadcasts.BroadcastTable = records.NewBroadcastTable(saved.Heard)
 	withoutSavedID, _ := sr.broadcasts.Take(now, saved.Broadcasts)
 	someDropped := len(sr.broadcasts.Held()) < len(saved.Broadcasts)
 	if len(withoutSavedID) > 0 || someDropped {
@@ -104,7 +103,7 @@ func (sr *signedRecords) broadcast(now time.Time, name string, payload []byte) e
 	if err != nil {
 		return err
 	}
-	sr.takeBroadcasts(now, sr.id, []broadcasts.Sealed{{Broadcast: b, Statement: signed, Chain: sr.cfg.Chain}})
+	sr.takeBroadcasts(now, sr.id, []records.SignedBroadcast{{Broadcast: b, Statement: signed, Chain: sr.cfg.Chain}})
 	return nil
 }
 
@@ -117,11 +116,11 @@ func (sr *signedRecords) forgetBroadcasts(now time.Time) {
 
 // takeBroadcasts stores, delivers and forwards new broadcasts. It reports whether the table
 // changed.
-func (sr *signedRecords) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.Sealed) (changed bool) {
+func (sr *signedRecords) takeBroadcasts(now time.Time, from pki.ID, list []records.SignedBroadcast) (changed bool) {
 	if sr.host.hasLeft() && from != sr.id {
 		return false // handlers have stopped, and get these after a restart
 	}
-	fromMembers := lists.Filter(list, func(b broadcasts.Sealed) bool { return sr.checkChain(now, b.Chain) == nil })
+	fromMembers := lists.Filter(list, func(b records.SignedBroadcast) bool { return sr.checkChain(now, b.Chain) == nil })
 	news, changed := sr.broadcasts.Take(now, fromMembers)
 	if len(news) == 0 {
 		sr.broadcasts.unsaved = sr.broadcasts.unsaved || changed
@@ -130,7 +129,7 @@ func (sr *signedRecords) takeBroadcasts(now time.Time, from pki.ID, list []broad
 	sr.broadcastsChanged()
 	if from == sr.id {
 		sr.saveBroadcasts(now, true)
-		sr.effects.signed.add(Broadcasts, lists.Map(news, broadcasts.Sealed.Hash))
+		sr.effects.signed.add(Broadcasts, lists.Map(news, records.SignedBroadcast.Hash))
 		sr.deliver(now, news)
 	} else {
 		// A peer's broadcast is forwarded now. Its delivery waits, because the node may have missed its sender's eviction.
@@ -154,13 +153,13 @@ func (sr *signedRecords) releaseBroadcasts(now time.Time) {
 			return false
 		}
 		sr.broadcastsChanged()
-		sr.deliver(now, []broadcasts.Sealed{b.Sealed})
+		sr.deliver(now, []records.SignedBroadcast{b.SignedBroadcast})
 		return true
 	})
 }
 
 // deliver emits an event for each broadcast whose sender is still a member.
-func (sr *signedRecords) deliver(now time.Time, list []broadcasts.Sealed) {
+func (sr *signedRecords) deliver(now time.Time, list []records.SignedBroadcast) {
 	for _, b := range list {
 		if sr.checkChain(now, b.Chain) != nil {
 			continue
@@ -178,20 +177,20 @@ func (sr *signedRecords) deliver(now time.Time, list []broadcasts.Sealed) {
 }
 
 // delivered returns the broadcasts that must not be delivered again after a restart.
-func (sr *signedRecords) delivered() []broadcasts.ID {
+func (sr *signedRecords) delivered() []records.BroadcastID {
 	return slices.DeleteFunc(sr.broadcasts.Heard(), sr.undelivered)
 }
 
 // undelivered reports whether a broadcast has been received but is still held back.
-func (sr *signedRecords) undelivered(id broadcasts.ID) bool {
+func (sr *signedRecords) undelivered(id records.BroadcastID) bool {
 	return slices.ContainsFunc(sr.broadcasts.held, func(b heldBroadcast) bool { return b.ID() == id })
 }
 
 // postponeBroadcast records that the driver did not emit the event for a broadcast. See
 // [Machine.PostponeBroadcast].
-func (sr *signedRecords) postponeBroadcast(id broadcasts.ID) {
-	b := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
-	sr.broadcasts.held = append(sr.broadcasts.held, heldBroadcast{Sealed: b})
+func (sr *signedRecords) postponeBroadcast(id records.BroadcastID) {
+	b := records.SignedBroadcast{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
+	sr.broadcasts.held = append(sr.broadcasts.held, heldBroadcast{SignedBroadcast: b})
 	sr.effects.Save.Changed[Broadcasts] = true
 	sr.effects.Save.HeardChanged = true
 }

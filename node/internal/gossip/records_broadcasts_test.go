@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -78,23 +78,23 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 	rogue := nw.addNode("rogue", a, pki.Server)
 	// Every minute for an hour, the rogue sends a whole quota of broadcasts that expire a second later.
 	for range 60 {
-		var list []broadcasts.Sealed
-		for i := range broadcasts.MaxOfOne {
-			at := nw.now.Add(time.Second - broadcasts.Life).UnixMilli()
-			list = append(list, broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: rogue.identity.Key(), Number: uint64(at) + uint64(i), Name: "flood"}, Chain: rogue.chain})
+		var list []records.SignedBroadcast
+		for i := range records.MaxBroadcastsOfOne {
+			at := nw.now.Add(time.Second - records.BroadcastLife).UnixMilli()
+			list = append(list, records.SignedBroadcast{Broadcast: pki.Broadcast{Sender: rogue.identity.Key(), Number: uint64(at) + uint64(i), Name: "flood"}, Chain: rogue.chain})
 		}
 		b.step(func() { b.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: list}}) })
 		nw.advance(time.Minute)
 	}
 	// An honest member gets 6 quotas in an hour, and the rogue may get four times as many.
-	if n := len(b.deliveredBroadcasts()); n > 24*broadcasts.MaxOfOne {
-		t.Errorf("delivered %d broadcasts of one member in an hour, want at most %d", n, 24*broadcasts.MaxOfOne)
+	if n := len(b.deliveredBroadcasts()); n > 24*records.MaxBroadcastsOfOne {
+		t.Errorf("delivered %d broadcasts of one member in an hour, want at most %d", n, 24*records.MaxBroadcastsOfOne)
 	}
 
 	// The honest member a uses its whole quota six times.
 	b.events = nil
 	for range 6 {
-		for range broadcasts.MaxOfOne {
+		for range records.MaxBroadcastsOfOne {
 			a.step(func() {
 				if err := a.Broadcast(nw.now, "honest", nil); err != nil {
 					t.Fatal(err)
@@ -102,12 +102,12 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 			})
 		}
 		if err := a.Broadcast(nw.now, "honest", nil); err == nil {
-			t.Errorf("Broadcast succeeded beyond the quota of %d", broadcasts.MaxOfOne)
+			t.Errorf("Broadcast succeeded beyond the quota of %d", records.MaxBroadcastsOfOne)
 		}
-		nw.advance(broadcasts.Life + time.Second)
+		nw.advance(records.BroadcastLife + time.Second)
 	}
-	if n := len(b.deliveredBroadcasts()); n != 6*broadcasts.MaxOfOne {
-		t.Errorf("delivered %d honest broadcasts, want %d", n, 6*broadcasts.MaxOfOne)
+	if n := len(b.deliveredBroadcasts()); n != 6*records.MaxBroadcastsOfOne {
+		t.Errorf("delivered %d honest broadcasts, want %d", n, 6*records.MaxBroadcastsOfOne)
 	}
 }
 
@@ -157,9 +157,9 @@ func TestRelayedBroadcastOfEvictedSenderIsDropped(t *testing.T) {
 func TestBroadcastAfterLeaveIsNotMarkedDelivered(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	b.step(func() { b.Leave(nw.now) })
-	deploy := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: a.identity.Key(), Number: uint64(nw.now.UnixMilli()), Name: "deploy"}, Chain: a.chain}
+	deploy := records.SignedBroadcast{Broadcast: pki.Broadcast{Sender: a.identity.Key(), Number: uint64(nw.now.UnixMilli()), Name: "deploy"}, Chain: a.chain}
 	b.step(func() {
-		b.Receive(nw.now, a.ID(), PushRequest{Records: Records{Broadcasts: []broadcasts.Sealed{deploy}}})
+		b.Receive(nw.now, a.ID(), PushRequest{Records: Records{Broadcasts: []records.SignedBroadcast{deploy}}})
 	})
 	if got := b.records.broadcasts.Heard(); len(got) > 0 {
 		t.Errorf("%d broadcasts are marked as delivered, want 0", len(got))
@@ -225,7 +225,7 @@ func TestRestartRevivesNoBroadcast(t *testing.T) {
 	}
 	nw.advance(10 * time.Second)
 	a.planAndRule(RuleRequest{Peer: thief.ID()})
-	offeredAfter := func(downtime time.Duration) []broadcasts.Sealed {
+	offeredAfter := func(downtime time.Duration) []records.SignedBroadcast {
 		a.kill()
 		nw.advance(downtime)
 		a.start()
@@ -234,7 +234,7 @@ func TestRestartRevivesNoBroadcast(t *testing.T) {
 	if got := offeredAfter(0); len(got) != 1 || got[0].Sender != other.identity.Key() {
 		t.Errorf("offers %d broadcasts, want only that of the remaining member", len(got))
 	}
-	if got := offeredAfter(broadcasts.Life); len(got) > 0 {
+	if got := offeredAfter(records.BroadcastLife); len(got) > 0 {
 		t.Errorf("offers %d expired broadcasts", len(got))
 	}
 	nw.advance(10 * time.Second)

@@ -9,15 +9,14 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // grants holds the table of grants and what is derived from it.
 type grants struct {
-	*roles.Table
+	*records.GrantTable
 	pushes records.PushLimit
-	cache  map[[sha256.Size]byte]roles.Result // by chain, for the current set
+	cache  map[[sha256.Size]byte]records.HeldRoles // by chain, for the current set
 }
 
 func (sr *signedRecords) grantTable() recordTable {
@@ -59,7 +58,7 @@ func (sr *signedRecords) collectGrants(now time.Time, c *call, in Records) (chan
 		return changed, true
 	}
 	req := PullRequest{Kind: Grants, Held: sr.grants.Hashes(batch.Grants)}
-	withinLimits := len(req.Held) <= roles.MaxHashes && sr.staged.mayContinue(now, batch, Grants)
+	withinLimits := len(req.Held) <= records.MaxGrantHashes && sr.staged.mayContinue(now, batch, Grants)
 	if len(in.Grants) > 0 && withinLimits {
 		sr.pullInto(now, batch, req)
 	} else {
@@ -70,7 +69,7 @@ func (sr *signedRecords) collectGrants(now time.Time, c *call, in Records) (chan
 
 // takeGrants stores, forwards and enforces new grants, and reports whether the table has changed. Whole means that
 // list has all the grants that a peer could add.
-func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []roles.Signed, whole bool) bool {
+func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []records.SignedGrant, whole bool) bool {
 	oldSet, oldHash := sr.grants.Set(), sr.grants.Hash()
 	taken := sr.grants.Take(now, list, whole)
 	if sr.grants.Set() == oldSet {
@@ -78,7 +77,7 @@ func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []roles.Sig
 	}
 	sr.effects.Save.Changed[Grants] = true
 	if from == sr.id {
-		sr.effects.signed.add(Grants, lists.Map(taken, roles.Signed.Hash))
+		sr.effects.signed.add(Grants, lists.Map(taken, records.SignedGrant.Hash))
 	}
 	sr.rolesChanged(oldSet)
 	sr.auditGrants(oldSet, taken)
@@ -142,30 +141,30 @@ func (sr *signedRecords) keepUsedGrants(now time.Time) {
 }
 
 // takeCallerGrants applies the grants that a caller has presented. See [Machine.TakeCallerGrants].
-func (sr *signedRecords) takeCallerGrants(now time.Time, from pki.ID, list []roles.Signed) {
+func (sr *signedRecords) takeCallerGrants(now time.Time, from pki.ID, list []records.SignedGrant) {
 	if sr.catchUp.resumed.IsZero() && from != sr.id {
 		sr.takeGrants(now, from, list, false)
 	}
 }
 
 // rolesChanged publishes a new set, and reports how it differs from the old one.
-func (sr *signedRecords) rolesChanged(old *roles.Set) {
+func (sr *signedRecords) rolesChanged(old *records.GrantSet) {
 	sr.effects.Roles = true
 	sr.grants.cache = nil
 	sr.reportRoles(old)
 }
 
 // rolesOf returns the roles that a chain has unless it is evicted itself.
-func (sr *signedRecords) rolesOf(c pki.Chain) roles.Result {
+func (sr *signedRecords) rolesOf(c pki.Chain) records.HeldRoles {
 	if cached, ok := sr.grants.cache[c.Hash()]; ok {
 		return cached
 	}
 	if c.Depth() > 1 && sr.grants.Set().IsEmpty() {
-		return roles.Result{} // without grants, only a root has any authority
+		return records.HeldRoles{} // without grants, only a root has any authority
 	}
 	// Chains leave the view without notice, so the cache starts over once it has outgrown the view.
 	if sr.grants.cache == nil || len(sr.grants.cache) > 2*len(sr.view.Entries()) {
-		sr.grants.cache = map[[sha256.Size]byte]roles.Result{}
+		sr.grants.cache = map[[sha256.Size]byte]records.HeldRoles{}
 	}
 	result, _ := sr.grants.Set().Explain(c)
 	sr.grants.cache[c.Hash()] = result
@@ -173,7 +172,7 @@ func (sr *signedRecords) rolesOf(c pki.Chain) roles.Result {
 }
 
 // grantSet returns the immutable set of grants. See [Machine.Roles].
-func (sr *signedRecords) grantSet() *roles.Set { return sr.grants.Set() }
+func (sr *signedRecords) grantSet() *records.GrantSet { return sr.grants.Set() }
 
 // planRoles returns the grant that a request needs. See [Machine.PlanRoles].
 func (sr *signedRecords) planRoles(now time.Time, req access.RoleRequest, network *access.Network) (access.Plan, error) {
@@ -195,12 +194,12 @@ func (sr *signedRecords) planRoles(now time.Time, req access.RoleRequest, networ
 
 var (
 	errClientGrants = access.Refusal("a client-mode node cannot distribute grants; use the founder key on a server-mode node")
-	errGrantsFull   = fmt.Errorf("%w: the limit is %d grants; g2g doctor says how to free space", records.ErrFull, roles.Max)
+	errGrantsFull   = fmt.Errorf("%w: the limit is %d grants; g2g doctor says how to free space", records.ErrFull, records.MaxGrants)
 )
 
 // grant applies and distributes grants that the founder key or this node has signed. See [Machine.Grant].
 func (sr *signedRecords) grant(now time.Time, signed ...pki.Envelope) error {
-	var list []roles.Signed
+	var list []records.SignedGrant
 	for _, e := range signed {
 		var chain pki.Chain
 		if e.Key == sr.cfg.Identity.Key() && sr.cfg.Chain.MayNominate() {
@@ -209,7 +208,7 @@ func (sr *signedRecords) grant(now time.Time, signed ...pki.Envelope) error {
 			return errors.New("the grant was not signed by the founder key, or by this node with the right to nominate")
 		}
 
-		g, err := roles.Open(e, chain, sr.cfg.Genesis.Network())
+		g, err := records.OpenGrant(e, chain, sr.cfg.Genesis.Network())
 		switch {
 		case err != nil:
 			return err

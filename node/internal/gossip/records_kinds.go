@@ -3,11 +3,8 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -79,11 +76,11 @@ type Hashes [NumRecordKinds]uint64
 
 // Records holds the signed records in a message.
 type Records struct {
-	Nominations []tokens.Sealed
-	Rulings     []rulings.Sealed
+	Nominations []records.SignedNomination
+	Rulings     []records.SignedRevocation
 	Revocations []*view.Contact // member records that revoke certificates
-	Broadcasts  []broadcasts.Sealed
-	Grants      []roles.Signed
+	Broadcasts  []records.SignedBroadcast
+	Grants      []records.SignedGrant
 	More        bool // in a response, the peer has more grants than fit
 }
 
@@ -104,19 +101,19 @@ func (r Records) IsZero() bool { return r.counts() == [NumRecordKinds]int{} }
 // because the node's member record reveals them anyway.
 func (r Records) without(w *Withheld) Records {
 	r.Nominations = omit(r.Nominations, w.keys[Nominations], nominationKey)
-	r.Rulings = omit(r.Rulings, w.keys[Rulings], rulings.Sealed.Hash)
-	r.Broadcasts = omit(r.Broadcasts, w.keys[Broadcasts], broadcasts.Sealed.Hash)
-	r.Grants = omit(r.Grants, w.keys[Grants], roles.Signed.Hash)
+	r.Rulings = omit(r.Rulings, w.keys[Rulings], records.SignedRevocation.Hash)
+	r.Broadcasts = omit(r.Broadcasts, w.keys[Broadcasts], records.SignedBroadcast.Hash)
+	r.Grants = omit(r.Grants, w.keys[Grants], records.SignedGrant.Hash)
 	return r
 }
 
 // Tables holds the tables that are saved as a whole. Nominations are saved one by one instead.
 type Tables struct {
-	Rulings     []rulings.Sealed
+	Rulings     []records.SignedRevocation
 	Revocations []*view.Contact
-	Broadcasts  []broadcasts.Sealed // only those that have been delivered
-	Heard       []broadcasts.ID     // of the delivered broadcasts, including recently expired ones
-	Grants      []roles.Signed
+	Broadcasts  []records.SignedBroadcast // only those that have been delivered
+	Heard       []records.BroadcastID     // of the delivered broadcasts, including recently expired ones
+	Grants      []records.SignedGrant
 }
 
 // Update replaces the tables that s changes.

@@ -5,10 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -18,8 +15,8 @@ import (
 
 // Limits on the offers that need more than one request.
 const (
-	maxOffers  = 4         // incomplete at once, each from another member
-	maxOffered = roles.Max // records in each; no table holds more
+	maxOffers  = 4                 // incomplete at once, each from another member
+	maxOffered = records.MaxGrants // records in each; no table holds more
 )
 
 // needsOffers reports whether this node cannot pull from a caller.
@@ -41,7 +38,7 @@ func (sr *signedRecords) inviteOffers(from pki.ID, ours *Hashes, theirs Hashes) 
 
 // wanted returns the bitmap of the records in a pull that this node lacks, or nil if it has them all.
 func (sr *signedRecords) wanted(req PullRequest) (bits []byte) {
-	held := records.Set(sr.tables[req.Kind].request().Held)
+	held := records.HashSet(sr.tables[req.Kind].request().Held)
 	for i, hash := range req.Held {
 		if !held[hash] {
 			bits = append(bits, make([]byte, i/8+1-len(bits))...)
@@ -65,9 +62,9 @@ func (sr *signedRecords) beginOffer(now time.Time, to pki.ID, pull PullRequest, 
 	var tables Tables
 	sr.tables[pull.Kind].export(&tables)
 	offer := Records{
-		Rulings:     slices.DeleteFunc(tables.Rulings, func(s rulings.Sealed) bool { return peerHolds[s.Hash()] }),
-		Revocations: slices.DeleteFunc(tables.Revocations, func(c *view.Contact) bool { return peerHolds[revocations.Hash(c)] }),
-		Grants:      slices.DeleteFunc(tables.Grants, func(g roles.Signed) bool { return peerHolds[g.Hash()] || g.Dropped }),
+		Rulings:     slices.DeleteFunc(tables.Rulings, func(s records.SignedRevocation) bool { return peerHolds[s.Hash()] }),
+		Revocations: slices.DeleteFunc(tables.Revocations, func(c *view.Contact) bool { return peerHolds[records.CertRevocationHash(c)] }),
+		Grants:      slices.DeleteFunc(tables.Grants, func(g records.SignedGrant) bool { return peerHolds[g.Hash()] || g.Dropped }),
 	}
 	if !offer.IsZero() {
 		sr.sendOffer(now, to, pull.Kind, offer.counts()[pull.Kind], offer)
@@ -79,7 +76,7 @@ func (sr *signedRecords) beginOffer(now time.Time, to pki.ID, pull PullRequest, 
 func (sr *signedRecords) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int, rest Records) {
 	batch := Records{
 		Rulings:     records.Batch(rest.Rulings),
-		Revocations: revocations.Batch(rest.Revocations),
+		Revocations: records.CertRevocationBatch(rest.Revocations),
 		Grants:      records.Batch(rest.Grants),
 	}
 	c := sr.host.send(now, to, PullRequest{Kind: kind, Offered: batch, Offset: total - rest.counts()[kind], Total: total})

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -86,7 +86,7 @@ func TestOffersAreLimited(t *testing.T) {
 		resp := hub.Receive(hub.nw.now, unknownID(caller), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
 		return len(resp.(PullResponse).Wanted) > 0
 	}
-	if accepts(0, 0, roles.Max+1) || accepts(0, 1, 2) {
+	if accepts(0, 0, records.MaxGrants+1) || accepts(0, 1, 2) {
 		t.Error("accepted an offer that is too large, or that lacks its beginning")
 	}
 	for i := range 2 * maxOffers {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -141,7 +141,7 @@ func (sr *signedRecords) sharesBranch(other pki.Chain, ancestor int) bool {
 }
 
 // decidesOwnMembership reports whether s is about a link of this node's chain, and signed by one of its nominators.
-func (sr *signedRecords) decidesOwnMembership(s rulings.Sealed) bool {
+func (sr *signedRecords) decidesOwnMembership(s records.SignedRevocation) bool {
 	i, inChain := sr.cfg.Chain.Place(s.Node)
 	if s.Node.IsZero() {
 		i, inChain = sr.cfg.Chain.PlaceOfToken(s.Token)
@@ -203,7 +203,7 @@ func (sr *signedRecords) tokenExpiry() int64 {
 	if !ok {
 		return 0
 	}
-	return lists.Find(sr.rulings.All(), func(r rulings.Sealed) bool {
+	return lists.Find(sr.rulings.All(), func(r records.SignedRevocation) bool {
 		return r.Token == token && !r.Out && r.Sealer.ID() == sr.cfg.Chain.Nominator()
 	}).Joins
 }

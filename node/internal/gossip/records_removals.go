@@ -6,8 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -25,7 +23,7 @@ func (sr *signedRecords) removalsHash() uint64 {
 
 // stored returns the tables' records with the signers and subjects of the given ones. See [Machine.Stored].
 func (sr *signedRecords) stored(revocations []pki.Ruling, grants []pki.Grant) (found Records) {
-	found.Rulings = lists.Filter(sr.rulings.All(), func(s rulings.Sealed) bool {
+	found.Rulings = lists.Filter(sr.rulings.All(), func(s records.SignedRevocation) bool {
 		return slices.ContainsFunc(revocations, func(r pki.Ruling) bool {
 			return r.Sealer == s.Sealer && r.Node == s.Node && r.Token == s.Token
 		})
@@ -40,7 +38,7 @@ func (sr *signedRecords) stored(revocations []pki.Ruling, grants []pki.Grant) (f
 
 // pullOf returns a pull of one table. See [Machine.PullOf].
 func (sr *signedRecords) pullOf(kind RecordKind, wanted Records) PullRequest {
-	omitted := records.Set(wanted.RemovalHashes(kind))
+	omitted := records.HashSet(wanted.RemovalHashes(kind))
 	held := slices.DeleteFunc(sr.tables[kind].request().Held, func(hash uint64) bool { return omitted[hash] })
 	return PullRequest{Kind: kind, Held: held}
 }
@@ -65,9 +63,9 @@ func (sr *signedRecords) fetchedRemovals(from pki.ID, since time.Time) bool {
 // RemovalHashes returns the hashes of the records of one of [RemovalKinds].
 func (r Records) RemovalHashes(kind RecordKind) []uint64 {
 	if kind == Grants {
-		return lists.Map(r.Grants, roles.Signed.Hash)
+		return lists.Map(r.Grants, records.SignedGrant.Hash)
 	}
-	return lists.Map(r.Rulings, rulings.Sealed.Hash)
+	return lists.Map(r.Rulings, records.SignedRevocation.Hash)
 }
 
 // RemovalPush returns a push of the records of one of [RemovalKinds]. It reports false if they do not fit into one

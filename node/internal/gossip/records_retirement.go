@@ -5,40 +5,39 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // This file predicts what applying a retirement would do. The decisions that follow from it are in records_settle.go.
 
 // isNewRetirement reports whether s is a retirement that the table lacks.
-func (sr *signedRecords) isNewRetirement(s rulings.Sealed) bool {
+func (sr *signedRecords) isNewRetirement(s records.SignedRevocation) bool {
 	held, _ := sr.rulings.Held(s.Sealer, s.Ruling)
 	return s.Out && !s.Node.IsZero() && len(s.Kept) > 0 && held.Version < s.Version
 }
 
 // previewRetirement returns the table with list applied, or nil unless list has a new retirement.
-func (sr *signedRecords) previewRetirement(now time.Time, list []rulings.Sealed) *rulings.Table {
+func (sr *signedRecords) previewRetirement(now time.Time, list []records.SignedRevocation) *records.RevocationTable {
 	if !slices.ContainsFunc(list, sr.isNewRetirement) {
 		return nil
 	}
-	after := rulings.New(sr.cfg.Identity.Key(), sr.rulings.All())
+	after := records.NewRevocationTable(sr.cfg.Identity.Key(), sr.rulings.All())
 	after.Take(now, list)
 	return after
 }
 
 // knownChains returns this node's chain and those of its admission records.
 func (sr *signedRecords) knownChains() []pki.Chain {
-	return append(lists.Map(sr.absent.table.All().Records, func(r admissions.Record) pki.Chain { return r.Chain }), sr.cfg.Chain)
+	return append(lists.Map(sr.absent.table.All().Records, func(r records.Admission) pki.Chain { return r.Chain }), sr.cfg.Chain)
 }
 
 // admits reports whether no record in t revokes c.
-func admits(t *rulings.Table, c pki.Chain) bool { return !evicts(t.Set(), c) }
+func admits(t *records.RevocationTable, c pki.Chain) bool { return !evicts(t.Set(), c) }
 
 // readmits reports whether a retirement in list may readmit a member. Either it is meant to, or some
 // of its records are missing.
-func (sr *signedRecords) readmits(now time.Time, list []rulings.Sealed) bool {
+func (sr *signedRecords) readmits(now time.Time, list []records.SignedRevocation) bool {
 	after := sr.previewRetirement(now, list)
 	if after == nil {
 		return false
@@ -50,12 +49,12 @@ func (sr *signedRecords) readmits(now time.Time, list []rulings.Sealed) bool {
 		}
 		known[c.Subject().ID()] = true
 	}
-	return slices.ContainsFunc(sr.rulings.All(), func(s rulings.Sealed) bool { return s.Out && !known[s.Node] && sr.voids(after, s) })
+	return slices.ContainsFunc(sr.rulings.All(), func(s records.SignedRevocation) bool { return s.Out && !known[s.Node] && sr.voids(after, s) })
 }
 
 // voids reports whether an eviction loses its effect in the table after, and no ancestor of its signer has
 // replaced it. This is all that a node can know about a token, or a member whose chain it does not know.
-func (sr *signedRecords) voids(after *rulings.Table, s rulings.Sealed) bool {
+func (sr *signedRecords) voids(after *records.RevocationTable, s records.SignedRevocation) bool {
 	if admits(after, s.Chain) {
 		return false
 	}
@@ -86,14 +85,14 @@ func replaces(higher, eviction pki.Ruling) bool {
 
 // displacesRecordInForce reports whether the table is so full that list would push out a record that has an
 // effect. The peer then probably holds a retirement that frees the space.
-func (sr *signedRecords) displacesRecordInForce(now time.Time, list []rulings.Sealed) bool {
+func (sr *signedRecords) displacesRecordInForce(now time.Time, list []records.SignedRevocation) bool {
 	dropped, err := sr.rulings.Displaces(now, list)
 	return err != nil && len(dropped) > 0
 }
 
 // needsGrants reports whether a retirement in list would change the roles of a member that it keeps, and the
 // peer can be asked for the grants that may replace those that it voids.
-func (sr *signedRecords) needsGrants(now time.Time, from pki.ID, list []rulings.Sealed) bool {
+func (sr *signedRecords) needsGrants(now time.Time, from pki.ID, list []records.SignedRevocation) bool {
 	after := sr.previewRetirement(now, list)
 	if after == nil || sr.needsOffers(from) {
 		return false

@@ -10,15 +10,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // evictionsOfUnknown returns n signed evictions of IDs that no member has.
-func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
+func (tn *testNode) evictionsOfUnknown(n int) (list []records.SignedRevocation) {
 	for i := range n {
 		list = append(list, tn.signRuling(pki.Ruling{Node: unknownID(i), Version: 1, Out: true}))
 	}
@@ -38,8 +36,8 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 		{name: "one push", carried: 8, used: 16, limit: 16, seeds: 2},
 		{name: "more than a burst of pushes", carried: records.PushBurst + 6, used: 80, limit: 80, seeds: 3},
 		{name: "several pulls", carried: 200, used: 210, limit: 210, seeds: 3},
-		{name: "several pulls with free space", carried: 200, used: 210, limit: rulings.Max, seeds: 3},
-		{name: "more hashes than a pull can list", carried: 250, used: rulings.Max, limit: rulings.Max, seeds: 1},
+		{name: "several pulls with free space", carried: 200, used: 210, limit: records.MaxRevocations, seeds: 3},
+		{name: "more hashes than a pull can list", carried: 250, used: records.MaxRevocations, limit: records.MaxRevocations, seeds: 1},
 	} {
 		for seed := range uint64(c.seeds) {
 			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
@@ -57,7 +55,7 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				// Give every node the same table. Each call of evict admits a new member below parent, and has signer
 				// evict it.
 				var evicted []pki.Chain
-				var table []rulings.Sealed
+				var table []records.SignedRevocation
 				evict := func(signer, parent *testNode) {
 					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
 					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
@@ -84,7 +82,7 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				checked := map[*pki.Rulings]bool{}
 				nw.afterStep = func(tn *testNode) {
 					for _, call := range tn.calls {
-						if req, ok := call.req.(PullRequest); ok && len(req.Held) > rulings.Max {
+						if req, ok := call.req.(PullRequest); ok && len(req.Held) > records.MaxRevocations {
 							t.Fatalf("%s lists %d hashes, which peers reject", tn.name, len(req.Held))
 						}
 					}
@@ -126,7 +124,7 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 type partialRetirement struct {
 	nw                            *testNetwork
 	peer, member, retired, stolen *testNode
-	all, part                     []rulings.Sealed
+	all, part                     []records.SignedRevocation
 }
 
 // newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew. If
@@ -284,8 +282,8 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 
 // forgetAdmission removes a member from the node's record of admissions.
 func (tn *testNode) forgetAdmission(member *testNode) {
-	others := lists.Filter(tn.absent.table.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != member.chain.Hash() })
-	tn.absent.table = admissions.New(admissions.Log{Records: others})
+	others := lists.Filter(tn.absent.table.All().Records, func(r records.Admission) bool { return r.Chain.Hash() != member.chain.Hash() })
+	tn.absent.table = records.NewAdmissionTable(records.AdmissionLog{Records: others})
 }
 
 // A returning node applies a waiting retirement before it releases calls.

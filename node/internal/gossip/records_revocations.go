@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -24,12 +24,12 @@ var errRevocationsFull = errors.New("the network holds too many certificate revo
 
 // revoked holds the network's certificate revocations and limits how fast they are pushed.
 type revoked struct {
-	*revocations.Table
+	*records.CertRevocationTable
 	pushes *rate.Limiter
 }
 
 func newRevoked(now time.Time, saved []*view.Contact) revoked {
-	r := revoked{Table: revocations.New(), pushes: rate.NewLimiter(revocationRate, revocationBurst)}
+	r := revoked{CertRevocationTable: records.NewCertRevocationTable(), pushes: rate.NewLimiter(revocationRate, revocationBurst)}
 	for _, c := range saved {
 		r.Add(now, c)
 	}
@@ -55,9 +55,9 @@ func (sr *signedRecords) revocationTable() recordTable {
 
 // takeRevocations stores and enforces the new revocations in the given member records, and pushes
 // them to the active peers. It reports whether any were new.
-func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, records ...*view.Contact) (changed bool) {
+func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, revoking ...*view.Contact) (changed bool) {
 	var news []*view.Contact
-	for _, c := range records {
+	for _, c := range revoking {
 		if sr.revoked.Covers(now, c) {
 			continue
 		}
@@ -75,7 +75,7 @@ func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, records ...
 	if changed {
 		sr.effects.Trust = true
 		sr.effects.Save.Changed[Revocations] = true
-		sr.spreadRecords(now, Revocations, from, Records{Revocations: revocations.Batch(news)})
+		sr.spreadRecords(now, Revocations, from, Records{Revocations: records.CertRevocationBatch(news)})
 	}
 	return changed
 }

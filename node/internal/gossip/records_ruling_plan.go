@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,7 +27,7 @@ var (
 
 // facts returns what this node knows about membership, together with the admissions that other nodes reported. See
 // [Machine.Facts].
-func (sr *signedRecords) facts(now time.Time, reported []admissions.Record) access.Facts {
+func (sr *signedRecords) facts(now time.Time, reported []records.Admission) access.Facts {
 	return access.Facts{
 		Now: now, Founder: sr.cfg.Genesis.Founder, Existing: sr.rulings.All(), Nominations: sr.tokens.Nominations(),
 		Granted: sr.grants.Set(), TableLimit: sr.cfg.TableLimit,
@@ -37,7 +36,7 @@ func (sr *signedRecords) facts(now time.Time, reported []admissions.Record) acce
 }
 
 // plan returns the revocation records that a request needs. See [Machine.Plan].
-func (sr *signedRecords) plan(now time.Time, req RuleRequest, reported []admissions.Record) (access.Plan, error) {
+func (sr *signedRecords) plan(now time.Time, req RuleRequest, reported []records.Admission) (access.Plan, error) {
 	signer := sr.cfg.Identity.Key()
 	if req.Founder {
 		if sr.mode() == pki.Client {
@@ -85,14 +84,14 @@ func (sr *signedRecords) rule(now time.Time, signed ...pki.Envelope) error {
 		return errClientRules
 	}
 
-	var list []rulings.Sealed
+	var list []records.SignedRevocation
 	for _, e := range signed {
 		r, err := pki.OpenRuling(e, sr.cfg.Genesis.Network())
 		if err != nil {
 			return err
 		}
 
-		s := rulings.Sealed{Ruling: r, Statement: e}
+		s := records.SignedRevocation{Ruling: r, Statement: e}
 		switch r.Sealer {
 		case sr.cfg.Genesis.Founder:
 		case sr.cfg.Identity.Key():

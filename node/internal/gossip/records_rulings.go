@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -36,10 +35,10 @@ func (sr *signedRecords) checkChain(now time.Time, c pki.Chain) error {
 
 // takeRulings stores, forwards and enforces new revocation records, and returns their number. Those of
 // peers must come through settleRulings.
-func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed) int {
-	var own []rulings.Sealed // which a reinstatement of this node may discard
-	if slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == sr.id && s.Joins != 0 }) {
-		own = slices.DeleteFunc(sr.rulings.All(), func(s rulings.Sealed) bool { return s.Sealer.ID() != sr.id })
+func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []records.SignedRevocation) int {
+	var own []records.SignedRevocation // which a reinstatement of this node may discard
+	if slices.ContainsFunc(list, func(s records.SignedRevocation) bool { return s.Node == sr.id && s.Joins != 0 }) {
+		own = slices.DeleteFunc(sr.rulings.All(), func(s records.SignedRevocation) bool { return s.Sealer.ID() != sr.id })
 	}
 	prior := sr.priorTo(list)
 	taken := sr.storeRulings(now, list)
@@ -48,7 +47,7 @@ func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []rulings.
 	}
 	sr.absent.saveUnsaved(now) // the admissions prove to allow lists which IDs are evicted
 	if from == sr.id {
-		sr.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
+		sr.effects.signed.add(Rulings, lists.Map(taken, records.SignedRevocation.Hash))
 	}
 	sr.spreadRecords(now, Rulings, from, Records{Rulings: sr.rulingsToPush(now, taken)})
 	sr.auditRulings(prior, taken)
@@ -61,7 +60,7 @@ func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []rulings.
 }
 
 // storeRulings adds records to the table, and returns those that are new.
-func (sr *signedRecords) storeRulings(now time.Time, list []rulings.Sealed) []rulings.Sealed {
+func (sr *signedRecords) storeRulings(now time.Time, list []records.SignedRevocation) []records.SignedRevocation {
 	taken := sr.rulings.Take(now, list)
 	if len(taken) > 0 {
 		sr.effects.Save.Changed[Rulings] = true
@@ -72,7 +71,7 @@ func (sr *signedRecords) storeRulings(now time.Time, list []rulings.Sealed) []ru
 
 // rulingsToPush returns the new records that fit into one push and into their signer's rate limit. It returns
 // all of a signer's records or none, because part of a retirement can readmit evicted members.
-func (sr *signedRecords) rulingsToPush(now time.Time, taken []rulings.Sealed) []rulings.Sealed {
+func (sr *signedRecords) rulingsToPush(now time.Time, taken []records.SignedRevocation) []records.SignedRevocation {
 	fitting := len(records.Batch(taken))
 	omitted := map[pki.Key]bool{}
 	for i, s := range taken {
@@ -81,7 +80,7 @@ func (sr *signedRecords) rulingsToPush(now time.Time, taken []rulings.Sealed) []
 		}
 		omitted[s.Sealer] = i >= fitting || !sr.rulings.Spreads(now, s.Sealer)
 	}
-	return lists.Filter(taken, func(s rulings.Sealed) bool { return !omitted[s.Sealer] })
+	return lists.Filter(taken, func(s records.SignedRevocation) bool { return !omitted[s.Sealer] })
 }
 
 // rulingsChanged renews what is derived from the revocation records.
@@ -94,7 +93,7 @@ func (sr *signedRecords) rulingsChanged() {
 }
 
 // reportDiscarded warns of each of this node's records that the table no longer holds.
-func (sr *signedRecords) reportDiscarded(own []rulings.Sealed) {
+func (sr *signedRecords) reportDiscarded(own []records.SignedRevocation) {
 	for _, s := range own {
 		if _, ok := sr.rulings.Held(s.Sealer, s.Ruling); ok {
 			continue

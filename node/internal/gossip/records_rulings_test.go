@@ -10,22 +10,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // planAndRule plans, signs and applies an eviction or a vouch, as an operator would. It returns the last of the
 // resulting revocation records.
-func (tn *testNode) planAndRule(req RuleRequest) rulings.Sealed {
+func (tn *testNode) planAndRule(req RuleRequest) records.SignedRevocation {
 	tn.nw.t.Helper()
 	signer := tn.identity
 	if req.Founder {
 		signer = tn.nw.founder
 	}
-	var out rulings.Sealed
+	var out records.SignedRevocation
 	tn.step(func() {
 		planned, err := tn.Plan(tn.nw.now, req, nil)
 		if err != nil || len(planned.Rulings) == 0 {
@@ -40,23 +40,25 @@ func (tn *testNode) planAndRule(req RuleRequest) rulings.Sealed {
 }
 
 // heldRuling returns the node's revocation record with the same signer and subject as r.
-func (tn *testNode) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
+func (tn *testNode) heldRuling(r pki.Ruling) (records.SignedRevocation, bool) {
 	all := tn.records.rulings.All()
-	i := slices.IndexFunc(all, func(s rulings.Sealed) bool { return s.Sealer == r.Sealer && s.Node == r.Node && s.Token == r.Token })
+	i := slices.IndexFunc(all, func(s records.SignedRevocation) bool {
+		return s.Sealer == r.Sealer && s.Node == r.Node && s.Token == r.Token
+	})
 	if i < 0 {
-		return rulings.Sealed{}, false
+		return records.SignedRevocation{}, false
 	}
 	return all[i], true
 }
 
 // signRuling signs a revocation record without the checks of Plan, as a malicious member could.
-func (tn *testNode) signRuling(r pki.Ruling) rulings.Sealed {
+func (tn *testNode) signRuling(r pki.Ruling) records.SignedRevocation {
 	r.Sealer = tn.identity.Key()
-	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(tn.identity, tn.nw.genesis.Network())), Chain: tn.chain}
+	return records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(tn.identity, tn.nw.genesis.Network())), Chain: tn.chain}
 }
 
 // receiveRulings delivers a push of revocation records to the node.
-func (tn *testNode) receiveRulings(from *testNode, list ...rulings.Sealed) {
+func (tn *testNode) receiveRulings(from *testNode, list ...records.SignedRevocation) {
 	tn.step(func() { tn.Receive(tn.nw.now, from.ID(), PushRequest{Records: Records{Rulings: list}}) })
 }
 
@@ -193,7 +195,7 @@ func TestRevocationRecordsConvergeAfterPartition(t *testing.T) {
 // The tables end up equal in any order, and an eviction wins over a vouch of the same version.
 func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	var all []rulings.Sealed
+	var all []records.SignedRevocation
 	for i := range 48 { // two for each signer, subject, version and verdict
 		signer := []*testNode{a, b}[i%2]
 		all = append(all, signer.signRuling(pki.Ruling{
@@ -203,7 +205,7 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 			Reason:  fmt.Sprint(i / 24),   // makes the two copies differ
 		}))
 	}
-	reference := rulings.New(pki.Key{}, nil)
+	reference := records.NewRevocationTable(pki.Key{}, nil)
 	reference.Take(nw.now, all)
 	for _, s := range reference.All() {
 		if !s.Out || s.Version != 2 {
@@ -213,7 +215,7 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		r.Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
-		other := rulings.New(pki.Key{}, nil)
+		other := records.NewRevocationTable(pki.Key{}, nil)
 		for part := range slices.Chunk(all, 1+r.IntN(len(all))) {
 			other.Take(nw.now, part)
 		}
@@ -240,9 +242,9 @@ func TestFloodOfRevocationRecords(t *testing.T) {
 
 			// Send a quarter more than a table holds, by number or by size, in batches that nearly fill a message.
 			var count, sentBytes, batches int
-			for ; count < rulings.Max*5/4 && sentBytes < rulings.MaxBytes*5/4; batches++ {
-				var batch []rulings.Sealed
-				for size := 0; size < rulings.MaxBatchBytes*9/10; count++ {
+			for ; count < records.MaxRevocations*5/4 && sentBytes < records.MaxRevocationBytes*5/4; batches++ {
+				var batch []records.SignedRevocation
+				for size := 0; size < records.MaxRevocationBatchBytes*9/10; count++ {
 					s := rogue.signRuling(pki.Ruling{Node: unknownID(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, keptPerRecord)})
 					batch = append(batch, s)
 					size += s.Size()
@@ -258,9 +260,9 @@ func TestFloodOfRevocationRecords(t *testing.T) {
 			for _, s := range victim.records.rulings.All() {
 				heldBytes += s.Size()
 			}
-			if n := len(victim.records.rulings.All()); n > rulings.Max || heldBytes > rulings.MaxBytes || n < rulings.Max && heldBytes < rulings.MaxBytes*9/10 {
+			if n := len(victim.records.rulings.All()); n > records.MaxRevocations || heldBytes > records.MaxRevocationBytes || n < records.MaxRevocations && heldBytes < records.MaxRevocationBytes*9/10 {
 				t.Errorf("of %d records, the victim holds %d with %d bytes, want a full table within %d records and %d bytes",
-					count, n, heldBytes, rulings.Max, rulings.MaxBytes)
+					count, n, heldBytes, records.MaxRevocations, records.MaxRevocationBytes)
 			}
 
 			// The root's eviction of another member spreads despite the full tables, and the pulls die down.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -37,7 +36,7 @@ const (
 
 // settleRulings applies or stages a peer's revocation records. It is the only way in which they reach
 // the table. It reports whether the table has changed, and whether all of list has been applied.
-func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []rulings.Sealed, why trigger) (changed, done bool) {
+func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []records.SignedRevocation, why trigger) (changed, done bool) {
 	var queued bool // some retirement in list waits for its replacements
 	switch why {
 	case onPush:
@@ -75,21 +74,21 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 // collectRulings handles the response to a pull. It pulls again until the peer has no more or a limit is
 // reached, and only then settles the records.
 func (sr *signedRecords) collectRulings(now time.Time, c *call, in Records) (changed, done bool) {
-	held := records.Set(sr.rulings.Hashes())
+	held := records.HashSet(sr.rulings.Hashes())
 	batch := sr.staged.endPull(now, c)
-	batch.Rulings = append(batch.Rulings, lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })...)
+	batch.Rulings = append(batch.Rulings, lists.Filter(in.Rulings, func(s records.SignedRevocation) bool { return !held[s.Hash()] })...)
 	batch.received += len(in.Rulings)
 
 	// No record fills half a message. If the response would fit into a message twice, the peer had space for
 	// another record, so it has none left.
 	isLastBatch := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
-	withinLimits := sr.staged.mayContinue(now, batch, Rulings) && batch.received <= 2*rulings.Max
+	withinLimits := sr.staged.mayContinue(now, batch, Rulings) && batch.received <= 2*records.MaxRevocations
 	if isLastBatch || !withinLimits {
 		return sr.settleRulings(now, c.to, batch.Rulings, onPullEnd)
 	}
-	// Peers accept only rulings.Max hashes. Those that are cut off move to the front if the peer sends their records.
-	hashes := append(lists.Map(in.Rulings, rulings.Sealed.Hash), c.req.(PullRequest).Held...)
-	sr.pullInto(now, batch, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), rulings.Max)]})
+	// Peers accept only records.MaxRevocations hashes. Those that are cut off move to the front if the peer sends their records.
+	hashes := append(lists.Map(in.Rulings, records.SignedRevocation.Hash), c.req.(PullRequest).Held...)
+	sr.pullInto(now, batch, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), records.MaxRevocations)]})
 	return false, false
 }
 
@@ -101,7 +100,7 @@ func (sr *signedRecords) pullInto(now time.Time, b *stagedBatch, req PullRequest
 
 // pullRest pulls the records that go with pushed ones, and stages those meanwhile. If a pull is in progress
 // or the peer cannot be called, it drops them, and a later pull or offer may bring them again.
-func (sr *signedRecords) pullRest(now time.Time, from pki.ID, pushed []rulings.Sealed) {
+func (sr *signedRecords) pullRest(now time.Time, from pki.ID, pushed []records.SignedRevocation) {
 	inProgress := slices.ContainsFunc(sr.staged.pulling(), func(b *stagedBatch) bool { return b.from == from })
 	if inProgress || sr.needsOffers(from) {
 		return
@@ -112,7 +111,7 @@ func (sr *signedRecords) pullRest(now time.Time, from pki.ID, pushed []rulings.S
 
 // pullGrantsFirst stages revocation records until the peer's grants have arrived. If others wait for those already, it
 // drops list, which the next pull or offer brings again.
-func (sr *signedRecords) pullGrantsFirst(now time.Time, from pki.ID, list []rulings.Sealed) {
+func (sr *signedRecords) pullGrantsFirst(now time.Time, from pki.ID, list []records.SignedRevocation) {
 	if sr.staged.find(awaitingGrants, from) != nil {
 		return
 	}
@@ -134,7 +133,7 @@ func (sr *signedRecords) endPullOfGrants(now time.Time, b *stagedBatch) {
 //
 // A node that is catching up waits less, so that the retirement applies before the node releases the calls that it
 // holds.
-func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, list []rulings.Sealed) (ready []rulings.Sealed, queued bool) {
+func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, list []records.SignedRevocation) (ready []records.SignedRevocation, queued bool) {
 	sr.staged.remove(func(b *stagedBatch) bool { return b.stage == awaitingReplacements && !sr.isNewRetirement(b.Rulings[0]) })
 	waiting := rulingsIn(sr.staged.in(awaitingReplacements))
 	if all := slices.Concat(list, waiting); !sr.readmits(now, all) {
@@ -154,7 +153,7 @@ func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, lis
 }
 
 // delayRetirement stages s, unless it is staged already. It reports false if s cannot wait.
-func (sr *signedRecords) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) bool {
+func (sr *signedRecords) delayRetirement(now time.Time, from pki.ID, s records.SignedRevocation) bool {
 	waiting, hash := sr.staged.in(awaitingReplacements), s.Hash()
 	if slices.ContainsFunc(waiting, func(b *stagedBatch) bool { return b.Rulings[0].Hash() == hash }) {
 		return true
@@ -166,7 +165,7 @@ func (sr *signedRecords) delayRetirement(now time.Time, from pki.ID, s rulings.S
 	if len(waiting) >= maxWaitingRetirements || !now.Before(until) {
 		return false
 	}
-	sr.staged.add(&stagedBatch{stage: awaitingReplacements, from: from, since: now, Records: Records{Rulings: []rulings.Sealed{s}}, until: until})
+	sr.staged.add(&stagedBatch{stage: awaitingReplacements, from: from, since: now, Records: Records{Rulings: []records.SignedRevocation{s}}, until: until})
 	return true
 }
 

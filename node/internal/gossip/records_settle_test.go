@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -23,8 +22,8 @@ type retirementCase struct {
 	fake                        *fakeHost
 	peer, retired, kept, stolen *view.Contact
 
-	retirement  rulings.Sealed // evicts retired but not kept, and so voids the eviction of stolen
-	replacement rulings.Sealed // evicts stolen again
+	retirement  records.SignedRevocation // evicts retired but not kept, and so voids the eviction of stolen
+	replacement records.SignedRevocation // evicts stolen again
 }
 
 func newRetirementCase() retirementCase {
@@ -34,13 +33,13 @@ func newRetirementCase() retirementCase {
 	c.stolen = h.admit("stolen", c.kept)
 	h.connect(c.peer)
 
-	sign := func(signer *view.Contact, r pki.Ruling) rulings.Sealed {
+	sign := func(signer *view.Contact, r pki.Ruling) records.SignedRevocation {
 		identity := testutil.Identity(signer.Name)
 		r.Sealer = identity.Key()
-		return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(identity, h.cfg.Genesis.Network())), Chain: signer.Chain}
+		return records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(identity, h.cfg.Genesis.Network())), Chain: signer.Chain}
 	}
 	eviction := pki.Ruling{Node: c.stolen.ID, Version: 1, Out: true}
-	table := rulings.New(h.cfg.Identity.Key(), []rulings.Sealed{sign(c.retired, eviction)})
+	table := records.NewRevocationTable(h.cfg.Identity.Key(), []records.SignedRevocation{sign(c.retired, eviction)})
 	absent := newAbsentMembers(fakePart[absentHost](h), table, startTime, Saved{})
 	for _, member := range []*view.Contact{c.retired, c.kept, c.stolen} {
 		absent.recordMember(startTime, member, true)
@@ -52,7 +51,7 @@ func newRetirementCase() retirementCase {
 }
 
 // push delivers revocation records as a push from the peer.
-func (c retirementCase) push(list ...rulings.Sealed) {
+func (c retirementCase) push(list ...records.SignedRevocation) {
 	c.takeRecords(startTime, c.peer.ID, Records{Rulings: list}, Hashes{})
 }
 
@@ -92,12 +91,12 @@ func TestStagesOfARetirement(t *testing.T) {
 		c := newRetirementCase()
 		c.push(c.retirement)
 		c.expect(t, c.before(), awaitingPull)
-		c.pulled(startTime, c.pullInFlight(), PullResponse{Kind: Rulings, Records: Records{Rulings: []rulings.Sealed{c.replacement}}})
+		c.pulled(startTime, c.pullInFlight(), PullResponse{Kind: Rulings, Records: Records{Rulings: []records.SignedRevocation{c.replacement}}})
 		c.expect(t, c.after())
 	})
 	t.Run("a partial pull from a peer outside the view waits for replacements", func(t *testing.T) {
 		c := newRetirementCase()
-		c.settleRulings(startTime, unknownID(0), []rulings.Sealed{c.retirement}, onPullEnd)
+		c.settleRulings(startTime, unknownID(0), []records.SignedRevocation{c.retirement}, onPullEnd)
 		c.expect(t, c.before(), awaitingReplacements)
 	})
 	t.Run("a failed pull discards the push", func(t *testing.T) {
@@ -108,14 +107,14 @@ func TestStagesOfARetirement(t *testing.T) {
 	})
 	t.Run("an offer waits for its last batch", func(t *testing.T) {
 		c := newRetirementCase()
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []rulings.Sealed{c.retirement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []records.SignedRevocation{c.retirement}}})
 		c.expect(t, c.before(), awaitingOffer)
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offset: 1, Offered: Records{Rulings: []rulings.Sealed{c.replacement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offset: 1, Offered: Records{Rulings: []records.SignedRevocation{c.replacement}}})
 		c.expect(t, c.after())
 	})
 	t.Run("an abandoned offer is discarded", func(t *testing.T) {
 		c := newRetirementCase()
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []rulings.Sealed{c.retirement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []records.SignedRevocation{c.retirement}}})
 		c.settleOverdue(startTime.Add(collectLimit + time.Second))
 		c.expect(t, c.before())
 	})
@@ -154,11 +153,11 @@ func TestStagesOfARetirement(t *testing.T) {
 }
 
 // grantByRetired returns a grant in which retired gives a role to kept.
-func (c retirementCase) grantByRetired() []roles.Signed {
+func (c retirementCase) grantByRetired() []records.SignedGrant {
 	network := c.cfg.Genesis.Network()
 	grant := pki.Grant{Chain: c.kept.Chain.Hash(), Version: 1, Roles: web}
 	signed := testutil.Must(grant.Sign(testutil.Identity(c.retired.Name), network))
-	return []roles.Signed{testutil.Must(roles.Open(signed, c.retired.Chain, network))}
+	return []records.SignedGrant{testutil.Must(records.OpenGrant(signed, c.retired.Chain, network))}
 }
 
 // Only the listed functions may call those that add revocation records to the table. A second way into the table would

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -111,7 +111,7 @@ func (s *staging) expireOffers(now time.Time) {
 }
 
 // rulingsIn returns the revocation records of all the batches.
-func rulingsIn(batches []*stagedBatch) (list []rulings.Sealed) {
+func rulingsIn(batches []*stagedBatch) (list []records.SignedRevocation) {
 	for _, b := range batches {
 		list = append(list, b.Rulings...)
 	}

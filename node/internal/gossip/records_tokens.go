@@ -8,22 +8,22 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
 type (
 	// NominateRequest holds the options for issuing a token.
-	NominateRequest = tokens.Request
+	NominateRequest = records.TokenRequest
 
 	// SealedNomination is a nomination together with its signature.
-	SealedNomination = tokens.Sealed
+	SealedNomination = records.SignedNomination
 )
 
 // newTokens returns the token table, which treats the peers in the view as members.
-func (sr *signedRecords) newTokens(now time.Time, saved Saved) *tokens.Table {
-	return tokens.New(tokens.Config{
+func (sr *signedRecords) newTokens(now time.Time, saved Saved) *records.NominationTable {
+	return records.NewNominationTable(records.NominationConfig{
 		Identity: sr.cfg.Identity, Genesis: sr.cfg.Genesis, Chain: sr.cfg.Chain, Random: sr.cfg.Random, Secrets: sr.cfg.Secrets,
 		Member: func(id pki.ID) (pki.Chain, bool) {
 			if e := sr.view.Get(id); e != nil && e.State != view.Evicted {
@@ -61,7 +61,7 @@ func (sr *signedRecords) nominationTable() recordTable {
 }
 
 // nominationKey returns the key by which [Withheld] identifies a nomination.
-func nominationKey(n tokens.Sealed) uint64 {
+func nominationKey(n records.SignedNomination) uint64 {
 	id := n.TokenID()
 	return binary.BigEndian.Uint64(id[:])
 }

@@ -4,14 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/stale"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -24,31 +21,31 @@ const (
 
 // A Snapshot is the state of a [Machine] at one point in time. Callers must not modify it.
 type Snapshot struct {
-	At          time.Time           // when the snapshot was taken
-	Contact     *view.Contact       // this node's member record
-	Sequence    uint64              // sequence number of this node's latest heartbeat
-	Age         time.Duration       // age of that heartbeat
-	Signature   signature.Signature // this node's data signature
-	Published   bool                // whether this node has published a data signature
-	Peers       []Peer              // sorted by ID; omits peers with no heartbeat yet
-	Missing     []Missing           // members that went silent together and have not returned, listed or not
-	Absent      int                 // servers that are not in Peers, and have neither returned nor been forgotten
-	OldPeers    []*view.Contact     // members that are refused because they run a release before 0.8
-	Active      []pki.ID            // the peers with which this node gossips directly
-	Observed    []string            // this node's IP addresses as seen by peers
-	Converged   bool                // Disagree is empty and the node is not isolated
-	Disagree    []pki.ID            // active or just suspended peers that have not confirmed the set of alive members
-	MemberFrom  int64               // when this node was admitted, in Unix seconds
-	MemberUntil int64               // when its membership expires, in Unix seconds; 0 for never
-	Evicted     string              // why this node lost its membership; empty if it has not
-	Isolated    bool                // this node knows peers but cannot reach any
-	PartialView bool                // the network has more members than the view holds
-	Nominations []tokens.Sealed     // public records of the known tokens
-	Rulings     []rulings.Sealed    // revocation records, newest first
-	Bound       stale.Bound         // the most recently computed failure threshold
-	Groups      []Group             // latency groups, farthest first
-	Floor       float64             // standard deviation of log RTT used to form the groups
-	Order       []Place             // the virtual query order
+	At          time.Time                  // when the snapshot was taken
+	Contact     *view.Contact              // this node's member record
+	Sequence    uint64                     // sequence number of this node's latest heartbeat
+	Age         time.Duration              // age of that heartbeat
+	Signature   signature.Signature        // this node's data signature
+	Published   bool                       // whether this node has published a data signature
+	Peers       []Peer                     // sorted by ID; omits peers with no heartbeat yet
+	Missing     []Missing                  // members that went silent together and have not returned, listed or not
+	Absent      int                        // servers that are not in Peers, and have neither returned nor been forgotten
+	OldPeers    []*view.Contact            // members that are refused because they run a release before 0.8
+	Active      []pki.ID                   // the peers with which this node gossips directly
+	Observed    []string                   // this node's IP addresses as seen by peers
+	Converged   bool                       // Disagree is empty and the node is not isolated
+	Disagree    []pki.ID                   // active or just suspended peers that have not confirmed the set of alive members
+	MemberFrom  int64                      // when this node was admitted, in Unix seconds
+	MemberUntil int64                      // when its membership expires, in Unix seconds; 0 for never
+	Evicted     string                     // why this node lost its membership; empty if it has not
+	Isolated    bool                       // this node knows peers but cannot reach any
+	PartialView bool                       // the network has more members than the view holds
+	Nominations []records.SignedNomination // public records of the known tokens
+	Rulings     []records.SignedRevocation // revocation records, newest first
+	Bound       liveness.Threshold         // the most recently computed failure threshold
+	Groups      []Group                    // latency groups, farthest first
+	Floor       float64                    // standard deviation of log RTT used to form the groups
+	Order       []Place                    // the virtual query order
 
 	StallLimit   time.Duration // heartbeat age above which this node considers itself stalled
 	InboundError string        // why peers cannot connect to this node; empty unless that is confirmed
@@ -58,8 +55,8 @@ type Snapshot struct {
 	Roles, MayGrant   pki.Roles // that this node holds, and that it may grant
 	RolesSynchronized bool      // see Machine.RolesSynchronized
 
-	DataHash uint64       // the hash of this node's data; 0 for none
-	DataSync summary.Sync // whether the active peers hold that data; Off if this node does not replicate
+	DataHash uint64 // the hash of this node's data; 0 for none
+	DataSync Sync   // whether the active peers hold that data; Off if this node does not replicate
 }
 
 // A Peer is an entry of the view, together with this node's measurements of that peer.
@@ -67,7 +64,7 @@ type Peer struct {
 	view.Entry
 	Distance   float64       // divergence between the peer's data and this node's
 	Comparable bool          // whether Distance is valid
-	DataSync   summary.Sync  // whether the peer holds the same data as this node
+	DataSync   Sync          // whether the peer holds the same data as this node
 	Age        time.Duration // age of the peer's latest heartbeat
 	Delay      time.Duration // the part of Age that passed before a dead or unreachable peer went silent
 	Active     bool          // whether this node gossips with the peer directly
@@ -115,7 +112,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.DataSync = m.overallDataSync()
 	s.Age = m.Beat(now).Age
 
-	evaluated := map[pki.ID]stale.Age{}
+	evaluated := map[pki.ID]liveness.HeartbeatAge{}
 	bound, ages := m.detector.Judgement()
 	s.Bound = bound
 	s.StallLimit = m.stallLimit()
@@ -188,7 +185,7 @@ func (m *Machine) Isolated() bool {
 }
 
 // peer returns the snapshot of one peer, given its result in the latest failure detection pass.
-func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
+func (m *Machine) peer(now time.Time, e *view.Entry, evaluated liveness.HeartbeatAge) Peer {
 	p := Peer{
 		Entry: *e, Age: m.detector.Age(now, e), Active: m.Active(e.ID),
 		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,

@@ -45,7 +45,7 @@ func (m *Machine) admitResponder(now time.Time, resp JoinResponse) {
 
 // resurrect restores a dead peer that has recovered. If the view has filled up, a peer from the
 // same branch is dropped. If none can be, the peer is forgotten rather than wrongly listed as dead.
-// A flapping member thus displaces only peers that its own nominators admitted, and stale.Past
+// A flapping member thus displaces only peers that its own nominators admitted, and liveness.FailureHistory
 // limits how often.
 func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bool) {
 	makeSpace := m.makeSpace

@@ -20,7 +20,7 @@ import (
 const Grants = "g2g-grants-bin"
 
 // roleDomain marks the detail of a status from a list that names a role. It must differ from the
-// domain of package refusal, in which every reason means a loss of membership.
+// domain of grpcx.RefusalStatus, in which every reason means a loss of membership.
 const roleDomain = "g2g.roles"
 
 // authorize returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,7 +32,7 @@ func (s Side) party() Party { return [...]Party{ByRoute, ByForward}[s] }
 // A Failure describes a call that did not end with OK. It has no message, because that of a backend may hold secrets.
 type Failure struct {
 	Service  string
-	Method   string // empty for a tunnel, and callstats.Other within a whole connection, whose calls have no duration
+	Method   string // empty for a tunnel, and OtherMethods within a whole connection, whose calls have no duration
 	Peer     pki.ID // the caller of a route, or the provider that a forward tried last; may be zero
 	Code     codes.Code
 	Duration time.Duration
@@ -49,7 +48,7 @@ const logEvery = 10 * time.Second
 // The limit is per status code, not per method, because callers can invent the names of methods.
 type failureLog struct {
 	mu     sync.Mutex
-	byCode [callstats.Codes]struct {
+	byCode [StatusCodes]struct {
 		written    time.Time
 		suppressed int
 	}
@@ -78,7 +77,7 @@ func (t *Tracker) LogUnmatched(side Side, f Failure) {
 // logFailure logs a failed call at level info if l allows that, and otherwise at level debug. The caller must not hold
 // the tracker's lock.
 func (t *Tracker) logFailure(l *failureLog, f Failure) {
-	code := callstats.Known(f.Code)
+	code := KnownCode(f.Code)
 	suppressed, admitted := l.admit(time.Now(), code)
 	level := slog.LevelDebug
 	if admitted {
@@ -97,7 +96,7 @@ func (t *Tracker) logFailure(l *failureLog, f Failure) {
 		attrs = append(attrs, slog.String("peer", f.Peer.Short()), slog.String("name", t.config.NameOf(f.Peer)))
 	}
 	attrs = append(attrs, slog.String("code", code.String()))
-	if f.Method != callstats.Other {
+	if f.Method != OtherMethods {
 		attrs = append(attrs, slog.Duration("duration", f.Duration.Round(time.Microsecond)))
 	}
 	attrs = append(attrs, slog.String("by", string(f.By)))
@@ -113,7 +112,7 @@ func (t *Tracker) logFailure(l *failureLog, f Failure) {
 func Printable(name string) string {
 	var b strings.Builder
 	for i := range len(name) {
-		if b.Len() >= callstats.MaxName {
+		if b.Len() >= MaxMethodName {
 			return b.String() + "..."
 		}
 		if c := name[i]; c <= ' ' || c > '~' || strings.IndexByte(`"\%=`, c) >= 0 {

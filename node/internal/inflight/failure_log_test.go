@@ -15,7 +15,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -54,8 +53,8 @@ func TestDistinctMethodsAreBounded(t *testing.T) {
 		if grown := liveHeap() - before; grown > 1<<20 {
 			t.Errorf("the heap has grown by %d bytes, want at most 1 MiB", grown)
 		}
-		if got := len(*tracker.Stats()[0].Methods); got != callstats.MaxMethods+1 {
-			t.Errorf("got %d series, want %d and one for the rest", got, callstats.MaxMethods)
+		if got := len(*tracker.Stats()[0].Methods); got != MaxMethods+1 {
+			t.Errorf("got %d series, want %d and one for the rest", got, MaxMethods)
 		}
 		if lines := strings.Count(log.String(), "\n"); lines != 22 {
 			t.Errorf("got %d log lines, want 11 for the rule and 11 for the unmatched calls", lines)
@@ -70,7 +69,7 @@ func TestPrintable(t *testing.T) {
 		"/a.B/Get":                 "/a.B/Get",
 		"/a\nlevel=ERROR \"x\"":    "/a%0Alevel%3DERROR%20%22x%22",
 		"\x1b[2J\u009b\xff%\\":     "%1B[2J%C2%9B%FF%25%5C",
-		strings.Repeat("x", 1<<20): strings.Repeat("x", callstats.MaxName) + "...",
+		strings.Repeat("x", 1<<20): strings.Repeat("x", MaxMethodName) + "...",
 	} {
 		if got := Printable(name); got != want {
 			t.Errorf("Printable(%.30q) = %q, want %q", name, got, want)

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // Claims share an eighth of the memory. The largest ones leave capacity for smaller ones.
 func TestHeaderClaimsShareTheBudget(t *testing.T) {
 	const share, large, small = 16 << 20, 1 << 20, 64 << 10
-	tracker := NewTracker(Config{Budget: flowctl.NewBudget(8 * share)})
+	tracker := NewTracker(Config{Budget: grpcx.NewBudget(8 * share)})
 
 	var claims []*HeaderClaim
 	for range share/large - 1 {

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -46,14 +45,14 @@ func (c *Call) Observe(begins bool, code codes.Code) {
 // Record counts and logs what happens to the calls within a whole connection. Their methods and durations are unknown.
 func (c *Call) Record(e Event) {
 	r, t := c.rule, c.rule.tracker
-	code := callstats.Known(e.Code)
+	code := KnownCode(e.Code)
 	t.mu.Lock()
 	if e.Begins && c.used { // Begin has counted the first call
 		r.stats.Calls++
 	}
 	c.used = c.used || e.Begins
 	if e.Ends {
-		r.count(time.Now(), callstats.Other, code, false)
+		r.count(time.Now(), OtherMethods, code, false)
 	}
 	if c.conn.kind == Local {
 		t.lastUsed = time.Now()
@@ -67,5 +66,5 @@ func (c *Call) Record(e Event) {
 	} else if e.Refused {
 		by = ByRoute
 	}
-	r.logFailure(Failure{Service: r.service, Method: callstats.Other, Peer: peer, Code: code, By: by})
+	r.logFailure(Failure{Service: r.service, Method: OtherMethods, Peer: peer, Code: code, By: by})
 }

@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 )
 
 // CodeOf returns the status code under which a call that began at the given time is counted. A client cancels its call
@@ -17,7 +15,7 @@ func CodeOf(ctx context.Context, began time.Time, err error) codes.Code {
 	if code == codes.Canceled && isDue(ctx, began) {
 		return codes.DeadlineExceeded
 	}
-	return callstats.Known(code)
+	return KnownCode(code)
 }
 
 // isDue reports whether the deadline of a call has passed, or is so near that it may have passed for the client.

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -31,7 +30,7 @@ type Rule struct {
 	tracker *Tracker
 	side    Side
 	service string
-	stats   *stats
+	stats   *serviceStats
 
 	failures failureLog
 
@@ -40,7 +39,7 @@ type Rule struct {
 	others    []allow.List // see SetAllow
 	calls     map[*Call]struct{}
 	recent    recentPeers // see RecentPeers
-	outcomes  callstats.Recent
+	outcomes  RecentCalls
 	draining  bool
 	announced time.Time // when the callers can be expected to know of the drain
 	retired   bool
@@ -54,7 +53,7 @@ func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 	defer t.mu.Unlock()
 	key := statsKey{side, service}
 	if t.stats[key] == nil {
-		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
+		t.stats[key] = &serviceStats{Stats: Stats{Side: side, Service: service}}
 	}
 	t.stats[key].rules++
 	r := &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}, recent: recentPeers{}}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 )
 
 // Buckets are the upper bounds of the latency histogram, in seconds.
@@ -17,9 +15,9 @@ type Stats struct {
 	Service string
 	Calls   uint64 // begun, including those that were refused
 	Running int
-	Denied  uint64                  // refused or ended by this node's allow list
-	Refused uint64                  // of a forward: denied by the provider's allow list
-	Errors  [callstats.Codes]uint64 // by status code
+	Denied  uint64              // refused or ended by this node's allow list
+	Refused uint64              // of a forward: denied by the provider's allow list
+	Errors  [StatusCodes]uint64 // by status code
 
 	// BalancedTunnels counts the running tunnels of a route whose callers had another provider.
 	BalancedTunnels int
@@ -29,7 +27,7 @@ type Stats struct {
 	LatencySum time.Duration
 
 	// Methods counts the gRPC calls that have ended. It is a pointer so that Stats is comparable.
-	Methods *[]callstats.Count
+	Methods *[]MethodCount
 
 	// MostlyErrors is that of a provider's current rule. It is false for forwards, of which a service can have several.
 	MostlyErrors bool
@@ -40,15 +38,15 @@ type statsKey struct {
 	service string
 }
 
-type stats struct {
+type serviceStats struct {
 	Stats
 	rules   int
 	latest  *Rule // of those rules
-	methods callstats.Methods
+	methods MethodCounts
 }
 
 // observe adds a duration to the latency histogram.
-func (s *stats) observe(d time.Duration) {
+func (s *serviceStats) observe(d time.Duration) {
 	i, _ := slices.BinarySearch(Buckets[:], d.Seconds())
 	s.Latency[i]++
 	s.LatencySum += d

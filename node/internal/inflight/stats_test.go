@@ -10,7 +10,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -42,7 +41,7 @@ func TestRetiredRuleKeepsNoSeries(t *testing.T) {
 	call.Attribute(ByBackend, true)
 	rule.Retire(time.Hour, nil)
 	_ = call.End(nil)
-	if _, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, "/a.B/C", nil); err == nil || tracker.series != (callstats.Quota{}) {
+	if _, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, "/a.B/C", nil); err == nil || tracker.series != (SeriesQuota{}) {
 		t.Errorf("got %v and the quota %v, want a refusal and no series in use", err, tracker.series)
 	}
 }

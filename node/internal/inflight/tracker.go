@@ -1,7 +1,9 @@
-// Package inflight tracks the calls and tunnels that a node carries for applications. It enforces
-// allow lists and the limits on concurrency and memory, and it keeps statistics per service. It
-// must not route calls or choose peers; packages proxy and balancer do. What an allow list matches is
-// defined by package allow.
+// Package inflight owns the state of the calls and tunnels that a node carries for applications. A [Tracker] enforces
+// allow lists and the limits on concurrency and memory, and keeps statistics per service. An [Attempt] records one try of
+// a call at one provider, and decides whether the call may be repeated. An [Announcer] and a [ReadinessProbe] say when a
+// service takes no new calls.
+//
+// The package must not choose a provider or carry messages; packages upstream and proxy do.
 package inflight
 
 import (
@@ -18,9 +20,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/audit"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
-	"github.com/g2g-net/g2g/node/internal/call/drain"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -35,7 +35,7 @@ const (
 type Config struct {
 	Window     int64 // what a stream is assumed to buffer while its receiver does not read
 	MaxMessage int64
-	Budget     *flowctl.Budget // sizes the windows of streams; nil selects one of the default size
+	Budget     *grpcx.Budget // sizes the windows of streams; nil selects one of the default size
 
 	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
 	OwnsHeap bool
@@ -80,13 +80,13 @@ type Tracker struct {
 	watching      atomic.Bool       // a memory check is scheduled or running
 	unexplained   int               // checks in a row; see maxUnexplained
 	unmatched     [sides]failureLog // see LogUnmatched
-	drains        drain.Announcer
+	drains        Announcer
 	pausing       [sides]signal // see Pause
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
-	stats    map[statsKey]*stats
-	series   callstats.Quota
+	stats    map[statsKey]*serviceStats
+	series   SeriesQuota
 	byMember map[pki.ID]int // inbound calls
 	running  [sides]int
 	paused   int       // of running[Server]; see Rule.Park
@@ -103,7 +103,7 @@ func NewTracker(c Config) *Tracker {
 		c.overhead = runtimeOverhead
 	}
 	if c.Budget == nil {
-		c.Budget = flowctl.NewBudget(0)
+		c.Budget = grpcx.NewBudget(0)
 	}
 	if c.Identify == nil {
 		c.Identify = func(id pki.ID, _ pki.Chain) allow.Member { return allow.Member{ID: id} }
@@ -121,16 +121,16 @@ func NewTracker(c Config) *Tracker {
 		c.NameOf = func(pki.ID) string { return "" }
 	}
 	return &Tracker{
-		config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{},
+		config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*serviceStats{}, byMember: map[pki.ID]int{},
 		pausing: [sides]signal{newSignal(), newSignal()},
 	}
 }
 
 // Budget returns Config.Budget.
-func (t *Tracker) Budget() *flowctl.Budget { return t.config.Budget }
+func (t *Tracker) Budget() *grpcx.Budget { return t.config.Budget }
 
 // Drains returns the announcer for the connections of members.
-func (t *Tracker) Drains() *drain.Announcer { return &t.drains }
+func (t *Tracker) Drains() *Announcer { return &t.drains }
 
 // Running returns the number of calls in flight on one side, without the tunnels that are paused at a route.
 func (t *Tracker) Running(side Side) int {
@@ -292,7 +292,7 @@ type Call struct {
 
 	responded atomic.Int64 // bytes that Respond has passed to gRPC
 
-	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
+	readers [2]atomic.Pointer[grpcx.WindowReader] // by Direction; see Watch
 
 	pausable  atomic.Bool            // see SetPausable
 	inherited atomic.Bool            // see SetInherited
@@ -327,10 +327,10 @@ func (c *Call) Sending(d Direction, size int) {
 func (c *Call) Sent(d Direction) { c.sending[d].Store(0) }
 
 // Watch sets the reader of the stream on which the data of one direction arrives, which may be nil.
-func (c *Call) Watch(d Direction, r *flowctl.Reader) { c.readers[d].Store(r) }
+func (c *Call) Watch(d Direction, r *grpcx.WindowReader) { c.readers[d].Store(r) }
 
 // Budget returns the budget of the call's tracker.
-func (c *Call) Budget() *flowctl.Budget { return c.rule.tracker.config.Budget }
+func (c *Call) Budget() *grpcx.Budget { return c.rule.tracker.config.Budget }
 
 // Keep records how many bytes the call holds in order to send them again. It must end with 0.
 func (c *Call) Keep(n int) {

@@ -13,14 +13,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/restart"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/store"
@@ -68,11 +67,11 @@ func (n *Instance) Admin() admin.Node { return adminBackend{n} }
 // inspectedBackend is the node as other members see it.
 type inspectedBackend struct{ adminBackend }
 
-func (b inspectedBackend) Picture(ctx context.Context) (report.Picture, error) {
+func (b inspectedBackend) Picture(ctx context.Context) (core.Picture, error) {
 	return b.n.Inspection.Picture(ctx)
 }
 
-func (b adminBackend) Picture(ctx context.Context) (report.Picture, error) { return b.n.Picture(ctx) }
+func (b adminBackend) Picture(ctx context.Context) (core.Picture, error) { return b.n.Picture(ctx) }
 
 func (b adminBackend) Counters() []admin.Counter { return b.n.Counters() }
 
@@ -94,11 +93,11 @@ func (b adminBackend) Revoke(ctx context.Context, id string) (pki.Nomination, er
 	return b.n.Evictor.Revoke(ctx, id)
 }
 
-func (b adminBackend) Join(ctx context.Context, token pki.Token, at string) (report.Joined, error) {
+func (b adminBackend) Join(ctx context.Context, token pki.Token, at string) (core.Joined, error) {
 	return b.n.Enroller.Join(ctx, token, at)
 }
 
-func (b adminBackend) Rotate(ctx context.Context, revoke bool) (report.Rotated, error) {
+func (b adminBackend) Rotate(ctx context.Context, revoke bool) (core.Rotated, error) {
 	return b.n.Certs.Rotate(ctx, revoke)
 }
 
@@ -114,7 +113,7 @@ func (b adminBackend) RemoveService(ctx context.Context, address string) error {
 	return b.n.Dialer.RemoveSeed(ctx, address)
 }
 
-func (b adminBackend) ShowSignature(ctx context.Context, id pki.ID) (report.Signature, error) {
+func (b adminBackend) ShowSignature(ctx context.Context, id pki.ID) (core.SignatureStatus, error) {
 	return b.n.Heartbeat.Show(ctx, id)
 }
 
@@ -122,11 +121,11 @@ func (b adminBackend) ClearData(_ context.Context, received bool) (removed int, 
 	return b.n.Replicator.Clear(received)
 }
 
-func (b adminBackend) DataOrigins(context.Context) ([]report.DataOrigin, error) {
+func (b adminBackend) DataOrigins(context.Context) ([]core.DataOrigin, error) {
 	return b.n.Replicator.Origins()
 }
 
-func (b adminBackend) DataStat(context.Context) (report.DataStat, error) {
+func (b adminBackend) DataStat(context.Context) (core.DataStat, error) {
 	return b.n.Replicator.Stat()
 }
 
@@ -145,38 +144,38 @@ func (b adminBackend) AwaitLosses(ctx context.Context) (inflight.Losses, error) 
 	}
 }
 
-func (b adminBackend) Restart() (report.Restart, error) { return b.n.restarter.Restart() }
+func (b adminBackend) Restart() (core.Restart, error) { return b.n.restarter.Restart() }
 
-func (b adminBackend) AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error) {
+func (b adminBackend) AwaitRestart(ctx context.Context, id string) (sockets.Outcomes, error) {
 	return b.n.restarter.Await(ctx, id)
 }
 
 func (b adminBackend) JoinRetry() error { return b.n.Enroller.JoinRetry() }
 
-func (b adminBackend) JoinRoot(ctx context.Context, at string, chain []byte) (report.Joined, pki.Genesis, pki.Key, error) {
+func (b adminBackend) JoinRoot(ctx context.Context, at string, chain []byte) (core.Joined, pki.Genesis, pki.Key, error) {
 	joined, genesis, err := b.n.Enroller.JoinRoot(ctx, at, chain)
 	return joined, genesis, b.n.Self.Identity.Key(), err
 }
 
-func (b adminBackend) Found(ctx context.Context, network string, tokenModes []pki.Mode) (report.Founded, error) {
+func (b adminBackend) Found(ctx context.Context, network string, tokenModes []pki.Mode) (core.Founded, error) {
 	return b.n.Enroller.Found(ctx, network, tokenModes)
 }
 
-func (b adminBackend) Rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
+func (b adminBackend) Rule(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
 	return b.n.Evictor.Rule(ctx, req)
 }
 
-func (b adminBackend) ChangeRoles(ctx context.Context, req report.RolesRequest) (report.Ruled, error) {
+func (b adminBackend) ChangeRoles(ctx context.Context, req core.RolesRequest) (core.RevocationResult, error) {
 	return b.n.Evictor.SetRoles(ctx, req)
 }
 
 // Admissions lists the members that match peer, from the admission records of this node and of the whole network.
-func (b adminBackend) Admissions(ctx context.Context, peer string) (report.Admissions, error) {
+func (b adminBackend) Admissions(ctx context.Context, peer string) (core.Admissions, error) {
 	return b.n.Evictor.Admissions(ctx, peer, b.n.Queries.Admissions(ctx, peer, nil))
 }
 
 // LocalAdmissions is like Admissions, but uses only this node's records.
-func (b adminBackend) LocalAdmissions(ctx context.Context, peer string) (report.Admissions, error) {
+func (b adminBackend) LocalAdmissions(ctx context.Context, peer string) (core.Admissions, error) {
 	return b.n.Evictor.Admissions(ctx, peer, lookup.Admissions{})
 }
 
@@ -188,7 +187,7 @@ func (b adminBackend) Find(ctx context.Context, peer string, service pki.Selecto
 	return b.n.Queries.Find(ctx, peer, service)
 }
 
-func (b adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []report.Rule, err error) {
+func (b adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []core.RuleStatus, err error) {
 	return b.n.Services.Check(ctx, service)
 }
 
@@ -212,7 +211,7 @@ func (b adminBackend) Survey(ctx context.Context) (lookup.Survey, error) {
 	return b.n.Queries.Survey(ctx)
 }
 
-func (b adminBackend) InspectionTarget(ctx context.Context, peer string) (report.InspectionTarget, error) {
+func (b adminBackend) InspectionTarget(ctx context.Context, peer string) (core.InspectionTarget, error) {
 	return b.n.Inspection.Target(ctx, peer)
 }
 
@@ -220,7 +219,7 @@ func (b adminBackend) Inspect(ctx context.Context, id pki.ID, method string, req
 	return b.n.Inspection.Call(ctx, id, method, request, take)
 }
 
-func (b adminBackend) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
+func (b adminBackend) Forget(ctx context.Context, peers []pki.ID) (core.Forgotten, error) {
 	return b.n.Queries.Forget(ctx, peers)
 }
 
@@ -228,12 +227,12 @@ func (b adminBackend) PublishWithHash(ctx context.Context, mean, histogram []flo
 	return b.n.Heartbeat.Publish(ctx, mean, histogram, count, hash)
 }
 
-func (b adminBackend) Attach(items report.Items) (detach func(), err error) {
+func (b adminBackend) Attach(items core.Items) (detach func(), err error) {
 	return b.n.Replicator.Attach(items)
 }
 
 // LoadSamples loads, replaces or previews samples.
-func (b adminBackend) LoadSamples(ctx context.Context, opt admin.LoadOptions, next func() (report.Batch, error)) (report.Loaded, error) {
+func (b adminBackend) LoadSamples(ctx context.Context, opt admin.LoadOptions, next func() (core.LoadBatch, error)) (core.Loaded, error) {
 	return b.n.Replicator.Load(ctx, store.LoadOptions(opt), next)
 }
 
@@ -249,7 +248,7 @@ func (b adminBackend) DataSettings() (source string, bytesPerSecond uint64) {
 }
 
 // SampleState returns the hash and the column names of the samples, and whether some may have no replica.
-func (b adminBackend) SampleState() (report.SampleState, error) { return b.n.Replicator.State() }
+func (b adminBackend) SampleState() (core.SampleState, error) { return b.n.Replicator.State() }
 
 // RecheckData withdraws the verdict that the samples have other copies, until the node has checked again.
 func (b adminBackend) RecheckData() { b.n.Replicator.Recheck() }
@@ -262,7 +261,7 @@ func (b adminBackend) ExportData(
 }
 
 // ChangeTags removes and stores tags in one change, and returns the resulting tags.
-func (b adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]report.Tag, error) {
+func (b adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]core.Tag, error) {
 	if len(set)+len(remove) > 0 {
 		if err := b.n.Tags.Store(ctx, set, remove); err != nil {
 			return nil, err
@@ -291,7 +290,7 @@ func (b adminBackend) Config() admin.Config {
 func (b adminBackend) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
 	r, err := b.n.Queries.Query(ctx, q)
 	if r.Coverage == fanout.Partial && b.n.Life.StopRequested.Reached() {
-		return r, nodeerr.Also(nodeerr.ErrStopped, nodeerr.ErrUnreachable)
+		return r, core.Also(core.ErrStopped, core.ErrUnreachable)
 	}
 	return r, err
 }
@@ -316,9 +315,9 @@ func (b adminBackend) Backup(ctx context.Context, w io.Writer, opt admin.BackupO
 	}
 	switch {
 	case err != nil && b.n.Life.Stopped.Reached():
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	case errors.Is(err, store.ErrNoNetwork):
-		return nodeerr.ErrNoNetwork
+		return core.ErrNoNetwork
 	}
 	return err
 }

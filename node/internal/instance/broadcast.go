@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -29,12 +28,12 @@ func (n *Instance) Broadcast(ctx context.Context, name string, payload []byte) e
 		return refusal
 	})
 	switch {
-	case errors.Is(refusal, broadcasts.ErrFull):
-		return nodeerr.Also(refusal, nodeerr.ErrBusy)
+	case errors.Is(refusal, records.ErrTooManyBroadcasts):
+		return core.Also(refusal, core.ErrBusy)
 	case errors.As(refusal, new(access.Refusal)):
-		return nodeerr.Also(refusal, nodeerr.ErrRefused)
+		return core.Also(refusal, core.ErrRefused)
 	case refusal != nil:
-		return nodeerr.Also(refusal, nodeerr.ErrInvalid)
+		return core.Also(refusal, core.ErrInvalid)
 	case err == nil:
 		return nil
 	case queued && errors.Is(err, store.ErrNoRoom): // an accepted message is sent even if its write found the disk full
@@ -45,7 +44,7 @@ func (n *Instance) Broadcast(ctx context.Context, name string, payload []byte) e
 
 // AuthorizeBroadcast returns an error unless the sender of the broadcast with the given name is still a member, and passes the list.
 func (n *Instance) AuthorizeBroadcast(sender *pki.Chain, name string, allow config.AllowList) error {
-	if err := membership.CheckList(allow); err != nil {
+	if err := core.CheckList(allow); err != nil {
 		return err
 	}
 	return n.Queries.AuthorizeSender(context.Background(), sender, allow, "broadcast "+name)

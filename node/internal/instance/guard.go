@@ -6,16 +6,16 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // guarded returns a copy of o in which a panic in one of the program's callbacks becomes the error of that call. It also
 // returns the recoverer that catches these panics and logs their stacks.
-func (o Options) guarded() (Options, *panics.Recoverer) {
-	caught := panics.New(o.Log)
+func (o Options) guarded() (Options, *base.Recoverer) {
+	caught := base.NewRecoverer(o.Log)
 	o.Log = caught.Log
 
 	if listen := o.Listen; listen != nil {
@@ -68,7 +68,7 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 }
 
 // collect returns the services that the program registers.
-func (o Options) collect(caught *panics.Recoverer) (c *transport.Collector, err error) {
+func (o Options) collect(caught *base.Recoverer) (c *transport.Collector, err error) {
 	defer caught.Catch("Options.Services", &err)
 	return transport.CollectServices(transport.Program{
 		Register: o.Services, Server: o.GRPCServer, Unary: o.UnaryInterceptors, Streams: o.StreamInterceptors, Stats: o.StatsHandler,
@@ -77,8 +77,8 @@ func (o Options) collect(caught *panics.Recoverer) (c *transport.Collector, err 
 
 // items recovers from panics in a program's Items.
 type items struct {
-	report.Items
-	caught *panics.Recoverer
+	core.Items
+	caught *base.Recoverer
 }
 
 func (i items) Have(ctx context.Context, from pki.ID) (have []byte, err error) {
@@ -105,7 +105,7 @@ func (i items) Accepted(to pki.ID, given [][]byte) {
 // listener recovers from panics in a program's listener.
 type listener struct {
 	net.Listener
-	caught *panics.Recoverer
+	caught *base.Recoverer
 }
 
 func (l listener) Accept() (c net.Conn, err error) {
@@ -122,11 +122,11 @@ func (l listener) Close() (err error) {
 // conn recovers from panics in a program's connection, which gRPC uses in its own goroutines.
 type conn struct {
 	net.Conn
-	caught *panics.Recoverer
+	caught *base.Recoverer
 }
 
 // guardConn takes the results of a program's Dial or Accept, and wraps the connection to recover from its panics.
-func guardConn(c net.Conn, err error, caught *panics.Recoverer) (net.Conn, error) {
+func guardConn(c net.Conn, err error, caught *base.Recoverer) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}

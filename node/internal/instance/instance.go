@@ -17,29 +17,17 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/members"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/services"
-	"github.com/g2g-net/g2g/node/internal/subsystem/certs"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
-	"github.com/g2g-net/g2g/node/internal/subsystem/eviction"
-	"github.com/g2g-net/g2g/node/internal/subsystem/heartbeat"
-	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
-	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
-	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
-	"github.com/g2g-net/g2g/node/internal/subsystem/tags"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -63,31 +51,31 @@ type Instance struct {
 	losses    inflight.Losses        // set before Life.Stopped is reached
 
 	adminServer *grpc.Server // nil without an admin socket; set before it serves a command
-	commands    tasks.Set    // its running calls
+	commands    base.TaskSet // its running calls
 
 	// What the subsystems share.
 	Dir     *store.Dir
 	Log     *slog.Logger
-	Panics  *panics.Recoverer // for the program's callbacks
-	Life    *lifecycle.Life
-	Loop    *driver.Loop
-	Self    *membership.Self
-	Events  *eventlog.Log
+	Panics  *base.Recoverer // for the program's callbacks
+	Life    *core.Life
+	Loop    *core.Loop
+	Self    *core.Self
+	Events  *core.EventLog
 	history *admin.History
 
 	// The subsystems; see wire.
-	Certs      *certs.Rotator
-	Dialer     *dialer.Dialer
-	Enroller   *enroll.Enroller
-	Evictor    *eviction.Evictor
-	Heartbeat  *heartbeat.Publisher
-	Inspection *inspection.Inspection
+	Certs      *members.Rotator
+	Dialer     *network.Dialer
+	Enroller   *members.Enroller
+	Evictor    *members.Evictor
+	Heartbeat  *replication.Publisher
+	Inspection *queries.Inspection
 	Queries    *queries.Queries
-	Relays     *relaying.Relays
+	Relays     *network.Relays
 	Replicator *replication.Replicator
 	Services   *services.Services
-	Tags       *tags.Tags
-	ports      *ports.Ports
+	Tags       *members.Tags
+	ports      *network.Ports
 	restarter  *restart.Restarter
 }
 
@@ -105,11 +93,11 @@ func open(dir string, cfg config.Config, opt Options) (*Instance, error) {
 // newNode validates the configuration, opens the data directory and wires the subsystems.
 func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
 	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
-		return nil, fmt.Errorf("open node: %w", nodeerr.Also(err, nodeerr.ErrInvalid))
+		return nil, fmt.Errorf("open node: %w", core.Also(err, core.ErrInvalid))
 	}
 	if opt.Items != nil && cfg.Signature.Source != config.SourceApplication {
 		return nil, fmt.Errorf(`open node: %w: Options.Items would not be replicated; set Config.Signature.Source to "application", `+
-			"and call Node.PublishSummary", nodeerr.ErrInvalid)
+			"and call Node.PublishSummary", core.ErrInvalid)
 	}
 
 	opt, caught := opt.guarded()
@@ -121,7 +109,7 @@ func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
 		err = errors.Join(
 			services.CheckLists(opt.Allow),
 			services.CheckMemberAddresses(cfg, opt.customDial),
-			sockfile.CheckBackends(dir, cfg.Routes...),
+			sockets.CheckBackends(dir, cfg.Routes...),
 		)
 	}
 	if err != nil {
@@ -142,7 +130,7 @@ func newNode(dir string, cfg config.Config, opt Options) (*Instance, error) {
 
 	n := &Instance{
 		Dir: d, opt: opt, Log: opt.Log, Panics: caught, started: time.Now(),
-		Life: lifecycle.New(), Events: eventlog.New(opt.Log), history: admin.NewHistory(),
+		Life: core.NewLife(), Events: core.NewEventLog(opt.Log), history: admin.NewHistory(),
 	}
 	n.Handle = &Handle{n}
 

@@ -6,9 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/network"
 )
 
 // run runs the node until it stops, and then closes the data directory. [Instance.Close] returns its error.
@@ -27,7 +26,7 @@ func (n *Instance) run() {
 		n.Loop.Wait()
 		return n.closeDir(saved)
 	}
-	if errors.Is(err, driver.ErrFlushTimeout) {
+	if errors.Is(err, core.ErrFlushTimeout) {
 		// The final write is still in progress. closeDir waits for it, which run must not do.
 		n.restarter.Cancel()
 		go func() { _ = closeDir() }()
@@ -97,9 +96,9 @@ func (n *Instance) shutdown() {
 	switch {
 	case n.adminServer == nil:
 	case n.restarter.Begun(): // the commands have ended, and the peers are waiting
-		ports.CloseSoon(n.adminServer)
+		network.CloseServerSoon(n.adminServer)
 	default:
-		ports.Close(n.adminServer)
+		network.CloseServer(n.adminServer)
 	}
 }
 
@@ -110,7 +109,7 @@ func (n *Instance) Close() error {
 }
 
 // errCrashed is the error of a node that a test has crashed.
-var errCrashed = fmt.Errorf("the test has crashed the node: %w", nodeerr.ErrStopped)
+var errCrashed = fmt.Errorf("the test has crashed the node: %w", core.ErrStopped)
 
 // Crash stops a member as if its process had been killed: its connections break, and no peer is told. It returns once the
 // data directory is closed.

@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/members"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/node/internal/signature"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
@@ -46,15 +45,15 @@ func (n *Instance) startIfMember() error {
 	return nil
 }
 
-// becomeMember implements [enroll.Config.BecomeMember].
+// becomeMember implements [members.EnrollerConfig.BecomeMember].
 func (n *Instance) becomeMember(
-	ctx context.Context, genesis pki.Genesis, chain pki.Chain, listeners membership.Listeners, started driver.Func,
+	ctx context.Context, genesis pki.Genesis, chain pki.Chain, listeners core.Listeners, started core.LoopFunc,
 ) error {
 	saved, err := n.loadState(genesis)
 	if err != nil {
 		return err
 	}
-	return driver.Try(context.WithoutCancel(ctx), n.Loop.Do, func(now time.Time, _ *gossip.Machine) error {
+	return core.Try(context.WithoutCancel(ctx), n.Loop.Do, func(now time.Time, _ *gossip.Machine) error {
 		machine, err := n.startMember(genesis, chain, saved, listeners)
 		if err == nil {
 			started(now, machine)
@@ -80,9 +79,9 @@ func (n *Instance) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 // startMember creates the machine, starts saving its counters and opens the ports. If it fails,
 // the node is not a member. It runs in the event loop, or before the loop starts.
 func (n *Instance) startMember(
-	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, listeners membership.Listeners,
+	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, listeners core.Listeners,
 ) (*gossip.Machine, error) {
-	m := membership.NewMember(genesis, chain, saved.Reserve, listeners)
+	m := core.NewMember(genesis, chain, saved.Reserve, listeners)
 	now := time.Now()
 	m.Registry.RolesOf = n.Self.CurrentRoles
 	m.Registry.Direct = &n.Relays.Direct
@@ -107,7 +106,7 @@ func (n *Instance) startMember(
 
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.Self, Registry: m.Registry, Dial: n.Dialer.Dial, DialTimesOut: true, Hub: &n.Relays.Hub,
-		Watch: attempt.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(), Grants: n.Self.OwnGrants,
+		Watch: inflight.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(), Grants: n.Self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.Self.Contact().Addresses, address) },
 		// This callback must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) {
@@ -116,7 +115,7 @@ func (n *Instance) startMember(
 	})
 	m.OwnPool = transport.NewPool(transport.PoolConfig{
 		Source: n.Self, Registry: m.Registry, Dial: n.opt.Dial,
-		Watch: attempt.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(),
+		Watch: inflight.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(),
 	})
 
 	n.Self.SetMember(m)
@@ -137,7 +136,7 @@ func (n *Instance) startMember(
 
 // newMachine creates the gossip state machine from the configuration and the saved state. It also passes the addresses
 // that the machine advertises to the dialer.
-func (n *Instance) newMachine(now time.Time, m *membership.Member, saved gossip.Saved) (*gossip.Machine, error) {
+func (n *Instance) newMachine(now time.Time, m *core.Member, saved gossip.Saved) (*gossip.Machine, error) {
 	random, err := n.opt.newRand()
 	if err != nil {
 		return nil, err
@@ -160,7 +159,7 @@ func (n *Instance) newMachine(now time.Time, m *membership.Member, saved gossip.
 
 // serve starts the servers on the gossip port and the registration port. A client-mode member has neither port, so serve
 // only warns about its services and fails its listeners.
-func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
+func (n *Instance) serve(m *core.Member, listeners core.Listeners) {
 	cfg := n.Settings()
 	if !m.Listening() {
 		if offers := n.Services.Offers(cfg.Routes); len(offers) > 0 {
@@ -209,10 +208,10 @@ func (n *Instance) serve(m *membership.Member, listeners membership.Listeners) {
 // implements [transport.Handler]. The methods without a context do not block, and drop their report
 // if the inbox is full.
 type gossipHandler struct {
-	loop     *driver.Loop
-	self     *membership.Self
-	dialer   *dialer.Dialer
-	enroller *enroll.Enroller
+	loop     *core.Loop
+	self     *core.Self
+	dialer   *network.Dialer
+	enroller *members.Enroller
 	services *services.Services
 }
 

@@ -16,13 +16,12 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/conn/nat64"
-	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/network"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/restart"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/transport"
 )
 
@@ -42,7 +41,7 @@ type Options struct {
 	StreamInterceptors []grpc.StreamServerInterceptor
 	StatsHandler       stats.Handler
 	Patient            bool
-	Items              report.Items
+	Items              core.Items
 	NoAdmin            bool
 	Version            string
 	Reloader           admin.Reloader
@@ -71,7 +70,7 @@ type Options struct {
 	TableLimit int                   // lowers the capacity of the tables of revocation records and grants
 
 	// Listeners gives a node with a custom Dial a table of TCP listeners. Only tests set it too.
-	Listeners func([]netip.AddrPort) (listening.State, netip.AddrPort)
+	Listeners func([]netip.AddrPort) (sockets.Presence, netip.AddrPort)
 
 	alerts     *slog.Logger // for the warnings that a program without a Log must still see
 	customDial bool
@@ -86,14 +85,14 @@ func (o Options) withDefaults() Options {
 	o.customDial = o.Dial != nil
 	if !o.customDial {
 		if o.Resolve == nil {
-			o.Resolve = dialer.SystemResolver
+			o.Resolve = network.SystemResolver
 		}
-		o.Dial, o.DialFrom = direct.Dial, direct.DialFrom // package dialer applies the limits on dials to peers
-		o.HasRoute = nat64.SystemHasRoute
-		o.Listeners = listening.TCP
+		o.Dial, o.DialFrom = direct.Dial, direct.DialFrom // network.Dialer applies the limits on dials to peers
+		o.HasRoute = outbound.SystemHasRoute
+		o.Listeners = sockets.TCPPresence
 	}
 	if o.Hosts == nil {
-		o.Hosts = dialer.SystemHosts()
+		o.Hosts = network.SystemHosts()
 	}
 	if o.Random == nil {
 		o.Random = crand.Reader
@@ -104,7 +103,7 @@ func (o Options) withDefaults() Options {
 // listenOnHost is net.Listen with a warning if another program shares the port. It listens despite the warning, because
 // otherwise the node could not start whenever that program had started first.
 func (o Options) listenOnHost(network, address string) (net.Listener, error) {
-	if sockfile.SharesPort(address) {
+	if sockets.SharesPort(address) {
 		o.alerts.Warn("another program also listens on this port, so its clients may reach this node instead; change one of the ports",
 			"address", address)
 	}

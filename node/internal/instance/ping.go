@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -17,11 +17,11 @@ func (n *Instance) Ping(ctx context.Context, id pki.ID, count int, report func(t
 		return fmt.Errorf("ping: %w", err)
 	}
 	// Look the peer up in case it is beyond the view. Any other failure of the lookup is left to the first ping.
-	if err := n.Queries.Find(ctx, id.String(), pki.Selector{}); errors.Is(err, nodeerr.ErrUnreachable) {
+	if err := n.Queries.Find(ctx, id.String(), pki.Selector{}); errors.Is(err, core.ErrUnreachable) {
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.Self.Ping(ctx, id); err != nil {
-		return nodeerr.Also(fmt.Errorf("ping: %w: %s", nodeerr.ErrUnreachable, nodeerr.Plain(err)), err)
+		return core.Also(fmt.Errorf("ping: %w: %s", core.ErrUnreachable, core.PlainError(err)), err)
 	}
 	guardedReport := func(rtt time.Duration, pingErr error) (err error) {
 		defer n.Panics.Catch("Ping callback", &err)

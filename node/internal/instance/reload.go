@@ -7,15 +7,13 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/services"
-	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -29,7 +27,7 @@ func (n *Instance) Reload(ctx context.Context, cfg config.Config) error {
 	previousTags := n.Settings().Tags
 	var err error
 	if !n.Life.BeforeRun(func() { err = n.configure(time.Now(), nil, cfg, false) }) {
-		err = driver.Try(ctx, n.Loop.Do, func(now time.Time, m *gossip.Machine) error { return n.configure(now, m, cfg, true) })
+		err = core.Try(ctx, n.Loop.Do, func(now time.Time, m *gossip.Machine) error { return n.configure(now, m, cfg, true) })
 	}
 	if err != nil {
 		return fmt.Errorf("reload: %w", err)
@@ -47,13 +45,13 @@ func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.
 		services.CheckListsKept(n.Settings(), &next),
 		services.CheckRoutes(next.Routes, n.Services.Own()),
 		services.CheckMemberAddresses(next, n.opt.customDial),
-		sockfile.CheckBackends(n.Dir.Path(), next.Routes...),
+		sockets.CheckBackends(n.Dir.Path(), next.Routes...),
 	)
 	if err != nil {
 		return err
 	}
 	if running && n.Life.StopRequested.Reached() {
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	}
 
 	var forwards []config.Passage // a node that is not running yet opens its ports when it runs
@@ -117,14 +115,14 @@ func (n *Instance) configureMachine(now time.Time, machine *gossip.Machine, cfg 
 }
 
 // machineSettings returns the machine's settings: those from cfg, and what the subsystems advertise.
-func (n *Instance) machineSettings(m *membership.Member, cfg config.Config) gossip.Settings {
+func (n *Instance) machineSettings(m *core.Member, cfg config.Config) gossip.Settings {
 	s := gossip.Settings{
 		Name: cfg.Name, Services: cfg.Seeds, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
 		Gives:    n.Replicator.Offers(cfg), Tags: pki.TagList(n.Tags.With(cfg.Tags)),
 		Shares: n.Replicator.Shares(cfg), Capacity: replication.DeclaredCapacity(cfg),
-		Relay: relaying.Settings(cfg.Relay),
+		Relay: network.RelaySettings(cfg.Relay),
 	}
 	if m.Listening() {
 		s.Addresses = n.Dialer.RecordAddresses(&cfg, m)

@@ -9,11 +9,10 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
+	"github.com/g2g-net/g2g/node/internal/members"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -21,7 +20,7 @@ import (
 // Start opens the data directory dir and runs a node in the background, as node.Start describes.
 func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*Instance, error) {
 	if opt.Token != "" && opt.Found != "" {
-		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", nodeerr.ErrInvalid)
+		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", core.ErrInvalid)
 	}
 	if opt.Log == nil {
 		opt.alerts = slog.Default()
@@ -33,11 +32,11 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 	}
 	if restricted := lists.Filter(ignored, IsRestriction); len(restricted) > 0 {
 		return nil, fmt.Errorf("start node: %w: %s restricts %s, but the Config has the default; read the file with config.Load, or remove the settings",
-			nodeerr.ErrInvalid, config.FileName, strings.Join(restricted, ", "))
+			core.ErrInvalid, config.FileName, strings.Join(restricted, ", "))
 	}
 
 	if opt.Found != "" {
-		if _, err := Found(dir, cfg, opt.Found, nil); err != nil && !errors.Is(err, nodeerr.ErrHasNetwork) {
+		if _, err := Found(dir, cfg, opt.Found, nil); err != nil && !errors.Is(err, core.ErrHasNetwork) {
 			return nil, fmt.Errorf("start node: %w", err)
 		}
 	}
@@ -70,21 +69,21 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 }
 
 // Found creates a network, and writes the files of its first node to dir. It issues a token for each of tokenModes.
-func Found(dir string, cfg config.Config, network string, tokenModes []pki.Mode) (report.Founded, error) {
+func Found(dir string, cfg config.Config, name string, tokenModes []pki.Mode) (core.Founded, error) {
 	if err := cfg.Validate(); err != nil {
-		return report.Founded{}, fmt.Errorf("create network: %w", err)
+		return core.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	if err := store.Create(dir); err != nil {
-		return report.Founded{}, fmt.Errorf("create network: %w", err)
+		return core.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	d, err := store.Open(dir)
 	if err != nil {
-		return report.Founded{}, fmt.Errorf("create network: %w", err)
+		return core.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 
-	founded, err := enroll.Found(d, cfg, network, dialer.PlannedAddresses(cfg), tokenModes)
+	founded, err := members.Found(d, cfg, name, network.PlannedAddresses(cfg), tokenModes)
 	if err := errors.Join(err, d.Close()); err != nil {
-		return report.Founded{}, fmt.Errorf("create network: %w", err)
+		return core.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return founded, nil
 }
@@ -123,7 +122,7 @@ func (n *Instance) enter(ctx context.Context) error {
 	select {
 	case <-n.Life.Ready:
 	case <-n.Life.Done:
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -131,7 +130,7 @@ func (n *Instance) enter(ctx context.Context) error {
 	case n.opt.Token != "":
 		return n.Enroller.UseToken(ctx, n.opt.Token, n.opt.At)
 	case m == nil && !n.opt.Unjoined:
-		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", nodeerr.ErrNoNetwork)
+		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", core.ErrNoNetwork)
 	case m != nil && n.opt.Found != "" && n.opt.Found != m.Genesis.Name:
 		n.opt.alerts.Warn("ignoring Options.Found because the data directory belongs to another network", "network", m.Genesis.Name)
 	}

@@ -7,16 +7,15 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Picture returns a snapshot of the node's state.
-func (n *Instance) Picture(ctx context.Context) (report.Picture, error) {
-	p := report.Picture{
+func (n *Instance) Picture(ctx context.Context) (core.Picture, error) {
+	p := core.Picture{
 		ID: n.Self.ID(), Name: n.Settings().Name, Version: n.opt.Version, Release: n.opt.Release, Started: n.started, Now: time.Now(), AdminAddress: n.AdminPath(),
 		Leaving: n.Life.StopRequested.Reached(), Tags: n.Tags.List(),
 	}
@@ -30,11 +29,11 @@ func (n *Instance) Picture(ctx context.Context) (report.Picture, error) {
 	}
 
 	m, err := n.Self.Require()
-	if errors.Is(err, nodeerr.ErrNoNetwork) {
+	if errors.Is(err, core.ErrNoNetwork) {
 		return p, nil // a node that has not joined has no gossip state to add
 	}
 	if err != nil {
-		return report.Picture{}, fmt.Errorf("read node state: %w", err)
+		return core.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Genesis = m.Genesis
@@ -44,7 +43,7 @@ func (n *Instance) Picture(ctx context.Context) (report.Picture, error) {
 
 	s, err := n.Self.Snapshot(ctx)
 	if err != nil {
-		return report.Picture{}, fmt.Errorf("read node state: %w", err)
+		return core.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Gossip = &s

@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/restart"
-	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 )
 
 // minHandOverTime lets a node find out whether its samples have other copies, however short stop.timeout is.
@@ -56,8 +56,8 @@ func (n *Instance) drain() error {
 
 	lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
 	n.Replicator.Close(ctx)
-	ports.Linger(lingerDeadline, calls.LocalUse)
-	ports.Drain(ctx, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+	network.Linger(lingerDeadline, calls.LocalUse)
+	network.DrainServer(ctx, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 	handover.Wait()
 	lost.Relayed = n.Relays.Hub.Stats().Programs
 	calls.AbandonPaused()
@@ -102,7 +102,7 @@ func (n *Instance) pause() {
 	outbound, cancel := n.restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
 	defer cancel()
 	n.Loop.Go(func() { n.showRecords(outbound) })
-	ports.Drain(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+	network.DrainServer(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	n.Services.Routes.HandOverBackends(sockets)
 	n.restarter.KeepBackends(n.Services.Routes.KnownBackends())
@@ -121,7 +121,7 @@ func (n *Instance) pause() {
 // showRecords keeps the providers that have just restarted from holding this node's last calls, until ctx ends. Each would
 // otherwise wait for the other. It repeats, because a provider can return at any time.
 func (n *Instance) showRecords(ctx context.Context) {
-	for chans.Sleep(ctx, showRecordsEvery) {
+	for base.Sleep(ctx, showRecordsEvery) {
 		providers := n.Services.Calls.AwaitedProviders()
 		if len(providers) == 0 {
 			continue
@@ -160,7 +160,7 @@ func (n *Instance) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed i
 	n.ports.Drain(ctx, func() int { return calls.Running(inflight.Server) + unconfirmed() }, cut)
 
 	// An unconfirmed connection can outlive its server.
-	ports.AwaitNone(ctx, unconfirmed)
+	network.AwaitNone(ctx, unconfirmed)
 	cut()
 	relayDrain.Wait()
 	return cutCalls, cutUnconfirmed

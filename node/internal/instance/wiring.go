@@ -5,24 +5,15 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/members"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/services"
-	"github.com/g2g-net/g2g/node/internal/subsystem/certs"
-	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
-	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
-	"github.com/g2g-net/g2g/node/internal/subsystem/eviction"
-	"github.com/g2g-net/g2g/node/internal/subsystem/heartbeat"
-	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
-	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
-	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
-	"github.com/g2g-net/g2g/node/internal/subsystem/tags"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -33,22 +24,22 @@ import (
 func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector) (err error) {
 	settings, opt := n.Settings, n.opt
 	n.Loop = n.newLoop(identity.ID())
-	n.Self = membership.New(membership.Config{
+	n.Self = core.NewSelf(core.SelfConfig{
 		Identity: identity, Loop: n.Loop, Life: n.Life, Events: n.Events,
 		RecheckAccess: func() { n.Services.Recheck() },
 	})
 
-	n.ports = ports.New(ports.Config{Dir: n.Dir, Loop: n.Loop, Log: n.Log, Settings: settings, Listen: opt.Listen, Handover: opt.inherited.Sockets})
-	n.Tags = tags.New(tags.Config{Dir: n.Dir, Loop: n.Loop, Life: n.Life, Log: n.Log, Settings: settings, Advertise: n.advertise})
-	n.Certs = certs.New(certs.Config{
+	n.ports = network.NewPorts(network.PortsConfig{Dir: n.Dir, Loop: n.Loop, Log: n.Log, Settings: settings, Listen: opt.Listen, Handover: opt.inherited.Sockets})
+	n.Tags = members.NewTags(members.TagsConfig{Dir: n.Dir, Loop: n.Loop, Life: n.Life, Log: n.Log, Settings: settings, Advertise: n.advertise})
+	n.Certs = members.NewRotator(members.RotatorConfig{
 		Loop: n.Loop, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings, Random: opt.Random,
 	})
 
-	n.Dialer = dialer.New(dialer.Config{
+	n.Dialer = network.NewDialer(network.DialerConfig{
 		Loop: n.Loop, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings,
 		Connect: opt.Dial, Resolve: opt.Resolve, HasRoute: opt.HasRoute, Hosts: opt.Hosts, Advertise: n.advertise, Alerts: opt.alerts,
 	})
-	n.Heartbeat = heartbeat.New(heartbeat.Config{
+	n.Heartbeat = replication.NewPublisher(replication.PublisherConfig{
 		Dir: n.Dir, Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings,
 		Stalled: opt.Stalled,
 	})
@@ -63,7 +54,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 		return err
 	}
 
-	n.Relays = relaying.New(relaying.Config{
+	n.Relays = network.NewRelays(network.RelaysConfig{
 		Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Settings: settings,
 		Dial: n.Dialer.Dial, DialFrom: n.Dialer.TranslateFrom(opt.DialFrom), Relocate: n.Queries.Relocate,
 	})
@@ -72,7 +63,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 	n.restarter = n.newRestarter()
 	n.Inspection = n.newInspection()
 
-	n.Evictor = eviction.New(eviction.Config{
+	n.Evictor = members.NewEvictor(members.EvictorConfig{
 		Loop: n.Loop, Life: n.Life, Self: n.Self, Log: n.Log, Listed: n.Services.Listed,
 		AskAdmissions: n.Queries.Admissions, AwaitEvictions: n.Queries.AwaitEvictions, ListMembers: n.Queries.List,
 	})
@@ -82,7 +73,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 		EndOf: n.Evictor.EndOf, AuthorizePurge: n.Evictor.AuthorizePurge,
 	})
 
-	n.Enroller = enroll.New(enroll.Config{
+	n.Enroller = members.NewEnroller(members.EnrollerConfig{
 		Dir: n.Dir, Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Log: n.Log, Settings: settings,
 		Random: opt.Random, Dialer: n.Dialer, Renew: opt.Renew, Listen: n.ports.Bind, BecomeMember: n.becomeMember,
 		Alerts: opt.alerts, Rotate: n.Certs.NextEpoch, TokenAddresses: func(ctx context.Context) []string {
@@ -90,7 +81,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 		},
 	})
 
-	n.Loop.Wire(driver.Network{
+	n.Loop.Wire(core.Network{
 		Call: n.Self.Call, Follow: n.Self.Follow, Explain: n.Self.Explain, Classify: n.Self.Classify,
 		DialSeed: n.Dialer.DialSeed, CheckSender: n.Self.CheckSender,
 	}, n.hooks()...)
@@ -112,16 +103,16 @@ func (n *Instance) newServices(registered *transport.Collector) *services.Servic
 }
 
 // newLoop is the part of wire that builds the event loop.
-func (n *Instance) newLoop(id pki.ID) *driver.Loop {
-	return driver.New(driver.Config{
+func (n *Instance) newLoop(id pki.ID) *core.Loop {
+	return core.NewLoop(core.LoopConfig{
 		ID: id, Started: n.started, Dir: n.Dir, Life: n.Life, Events: n.Events, Log: n.Log,
 		Restarts: func() bool { return n.restarter.Begun() },
 	})
 }
 
 // newInspection is the part of wire that builds the inspection subsystem. It needs the queries and the services.
-func (n *Instance) newInspection() *inspection.Inspection {
-	cfg := inspection.Config{
+func (n *Instance) newInspection() *queries.Inspection {
+	cfg := queries.InspectionConfig{
 		Dir: n.Dir, Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Panics: n.Panics,
 		LocalPicture: n.Picture, FindingKinds: findingKinds,
 		Resolve: n.Queries.ResolveServer, AddressesOf: n.Queries.AddressesOf, NameOf: n.Services.NameOf, RolesCommand: n.Services.RolesCommand,
@@ -129,11 +120,11 @@ func (n *Instance) newInspection() *inspection.Inspection {
 	if !n.opt.NoAdmin {
 		cfg.Answer = admin.ReadOnly(inspectedBackend{adminBackend{n}}, n.Events.Ring, n.history)
 	}
-	return inspection.New(cfg)
+	return queries.NewInspection(cfg)
 }
 
 // findingKinds returns the kinds of the findings of the node in p.
-func findingKinds(p report.Picture) (kinds []string) {
+func findingKinds(p core.Picture) (kinds []string) {
 	for _, f := range admin.Findings(p) {
 		kinds = append(kinds, f.GetKind())
 	}
@@ -152,8 +143,8 @@ func (n *Instance) newRestarter() *restart.Restarter {
 }
 
 // hooks lists the subsystems' hooks in the order in which they run.
-func (n *Instance) hooks() []driver.Hooks {
-	return []driver.Hooks{
+func (n *Instance) hooks() []core.Hooks {
+	return []core.Hooks{
 		n.Self.Hooks(),      // first, because the others read the trust data and the query order
 		n.Heartbeat.Hooks(), // a process that was paused shows progress before it does anything else
 		n.Dialer.Hooks(),
@@ -168,9 +159,9 @@ func (n *Instance) hooks() []driver.Hooks {
 }
 
 // recordHistory returns the hook that samples the peers' figures for the dashboard.
-func recordHistory(history *admin.History) driver.Hooks {
+func recordHistory(history *admin.History) core.Hooks {
 	var readings []gossip.Reading // reused
-	return driver.Hooks{After: func(_ time.Time, m *gossip.Machine) {
+	return core.Hooks{After: func(_ time.Time, m *gossip.Machine) {
 		if now := time.Now(); history.Due(now) {
 			readings = m.Readings(now, readings)
 			history.Add(now, readings)

@@ -1,7 +1,8 @@
-// Package latency estimates each peer's RTT from measurements and clusters peers into latency
-// groups. It only computes: it must not perform I/O or read a clock. Package distance decides when
-// to measure and when to regroup.
-// This package is not meant for programs to import.
+// Package latency owns a node's round-trip times, latency groups and virtual query order. A [Tracker] decides which peers
+// to measure and when, a [Grouping] clusters them, and [QueryOrder] alternates between distant and nearby groups.
+//
+// The package is part of the state machine, so it must not perform I/O or read a clock. It reads the view but must
+// not modify it.
 package latency
 
 import (

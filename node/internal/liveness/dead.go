@@ -5,13 +5,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A history holds what has been reported and decided about a peer. It outlives a suspicion.
 type history struct {
-	past        stale.Past
+	past        FailureHistory
 	since       time.Time // a heartbeat produced after this shows that the peer is back
 	silent      time.Time // see Detector.SilentSince
 	incarnation uint64
@@ -37,7 +36,7 @@ func (h *history) resumed(e *view.Entry) bool {
 }
 
 // declareDead marks a suspect dead, records the evidence and notifies the node.
-func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason, r reading) {
+func (j *Detector) declareDead(now time.Time, s *suspicion, why DeathReason, r reading) {
 	e := s.entry
 	hist := j.history(e.ID)
 	hist.verdict = j.verdictOn(now, s, why, r)
@@ -50,7 +49,7 @@ func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason, r 
 	text := s.describe(why) + hist.describe(now)
 	j.clearSuspicion(e.ID)
 	j.cfg.View.Convict(now, e.ID, why.String())
-	hint := s.hint(why == stale.Stalled)
+	hint := s.hint(why == Stalled)
 	if hint.Stalled { // conclude has already reported a silent server
 		j.report(now, hint)
 	}
@@ -59,9 +58,9 @@ func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason, r 
 }
 
 // describe returns a summary of the evidence for a verdict.
-func (s *suspicion) describe(why stale.Reason) string {
+func (s *suspicion) describe(why DeathReason) string {
 	switch {
-	case why == stale.Stalled:
+	case why == Stalled:
 		return "stalled: still responding"
 	case s.refused:
 		return "silent: connection refused"

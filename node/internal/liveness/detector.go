@@ -1,7 +1,5 @@
-// Package liveness is the failure detector. It owns suspicions, probes, the reports that members
-// exchange about suspects, and the decision that a peer is late or dead. Package stale computes the
-// failure threshold that it applies.
-// This package is not meant for programs to import.
+// Package liveness is the failure detector. A [Detector] owns suspicions, probes, the reports that members exchange about
+// suspects, and the decision that a peer is late or dead. A [Staleness] computes the failure threshold that it applies.
 //
 // The package is part of the state machine, so it must not perform I/O or read a clock, and it is
 // not safe for concurrent use. The caller supplies timestamped observations and sends the probes
@@ -13,7 +11,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -65,7 +62,7 @@ type Config struct {
 	Node   Node
 	Random *rand.Rand
 	Period time.Duration // heartbeat interval
-	Strict bool          // use the basic threshold rule; see stale.Config
+	Strict bool          // use the basic threshold rule; see StalenessConfig
 	Silent bool          // never report suspicions, as in client mode
 }
 
@@ -94,12 +91,12 @@ type Detector struct {
 	Partial    bool                           // the network is larger than the view
 
 	cfg         Config
-	detector    *stale.Detector
-	bound       stale.Bound   // the threshold from the latest check
-	ages        []stale.Age   // the ages that it was computed from
-	slack       time.Duration // added to the threshold; see Relax
-	allWell     time.Time     // when the network was last idle, with this node connected
-	relaxed     time.Time     // the last call of Relax
+	detector    *Staleness
+	bound       Threshold      // the threshold from the latest check
+	ages        []HeartbeatAge // the ages that it was computed from
+	slack       time.Duration  // added to the threshold; see Relax
+	allWell     time.Time      // when the network was last idle, with this node connected
+	relaxed     time.Time      // the last call of Relax
 	nextAges    time.Time
 	suspects    []*suspicion // sorted by ID
 	histories   map[pki.ID]*history
@@ -115,7 +112,7 @@ type Detector struct {
 func New(cfg Config, now time.Time) *Detector {
 	return &Detector{
 		Health: Health{began: now, ran: now}, cfg: cfg, histories: map[pki.ID]*history{}, outbox: newOutbox(),
-		detector: stale.NewDetector(stale.Config{Strict: cfg.Strict, Period: cfg.Period, Least: minLimit}),
+		detector: NewStaleness(StalenessConfig{Strict: cfg.Strict, Period: cfg.Period, Least: minLimit}),
 	}
 }
 

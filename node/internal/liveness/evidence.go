@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -173,7 +172,7 @@ func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Beat, pr
 	s.answers++
 	if s.answers >= enough || proved {
 		s.since = now
-		j.declareDead(now, s, stale.Stalled, r)
+		j.declareDead(now, s, Stalled, r)
 	}
 }
 

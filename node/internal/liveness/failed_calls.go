@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -146,7 +145,7 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 		j.cfg.Node.Drop(now, s.entry)
 		return
 	}
-	j.declareDead(now, s, stale.Silent, j.gossipReading(now, s.entry))
+	j.declareDead(now, s, Silent, j.gossipReading(now, s.entry))
 }
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -149,7 +148,7 @@ func TestManyPeersFailAtOnce(t *testing.T) {
 	}
 	for i := range view.MaxServers { // new peers replace them and fail too
 		e := w.add(fmt.Sprint("n", i), pki.Server)
-		w.detector.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent, reading{})
+		w.detector.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, Silent, reading{})
 	}
 	if n := len(w.detector.outbox.verdicts); n > view.MaxServers {
 		t.Errorf("%d verdicts are remembered, want at most %d", n, view.MaxServers)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -185,7 +184,7 @@ func (j *Detector) recheck(now time.Time, s *suspicion) {
 func (j *Detector) checkAges(now, published time.Time) {
 	j.ages = j.ages[:0]
 	if !published.IsZero() {
-		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period, Slack: j.slack})
+		j.ages = append(j.ages, HeartbeatAge{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period, Slack: j.slack})
 	}
 
 	var silent []*view.Entry
@@ -196,12 +195,12 @@ func (j *Detector) checkAges(now, published time.Time) {
 				silent = append(silent, e)
 			}
 		case Monitored(e) && j.usesThreshold(e):
-			j.ages = append(j.ages, stale.Age{ID: e.ID, Age: e.Age(now), Period: e.Period, Slack: j.slackOf(e)})
+			j.ages = append(j.ages, HeartbeatAge{ID: e.ID, Age: e.Age(now), Period: e.Period, Slack: j.slackOf(e)})
 		}
 	}
 	for _, e := range silent { // after the scan, because too many dead peers make the view drop some
 		r, _ := j.clientReading(now, e, clientDead)
-		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent, r)
+		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, Silent, r)
 	}
 
 	j.bound = j.detector.Limit(j.ages)
@@ -215,7 +214,7 @@ func (j *Detector) checkAges(now, published time.Time) {
 			continue
 		}
 		e := j.cfg.View.Get(a.ID)
-		a.Suspect = j.overdue(now, e) // package stale does not allow for the peer's unused period
+		a.Suspect = j.overdue(now, e) // Staleness does not allow for the peer's unused period
 		if a.Suspect {
 			j.pastLimit(now, e)
 		}
@@ -295,7 +294,7 @@ func (j *Detector) probeNext(now time.Time, sampled bool) {
 }
 
 // Judgement returns the threshold from the latest check, and the ages that it was computed from.
-func (j *Detector) Judgement() (stale.Bound, []stale.Age) { return j.bound, j.ages }
+func (j *Detector) Judgement() (Threshold, []HeartbeatAge) { return j.bound, j.ages }
 
 // Prune discards the state of peers that the view has dropped, and the heartbeat statistics of
 // peers to which the threshold no longer applies.

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 )
 
 // A Cause is the rule by which a peer was declared dead. Its values appear in JSON output.
@@ -45,7 +44,7 @@ func (j *Detector) Verdict(e *view.Entry) *Verdict {
 }
 
 // verdictOn collects the evidence against a suspect that is about to be declared dead.
-func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason, r reading) Verdict {
+func (j *Detector) verdictOn(now time.Time, s *suspicion, why DeathReason, r reading) Verdict {
 	e := s.entry
 	if !e.Server() {
 		return Verdict{At: now, Cause: CauseNoCalls, Age: r.age, Limit: r.limit}
@@ -55,7 +54,7 @@ func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason, r re
 		Failures: s.calls, Witnesses: s.reporters,
 	}
 	switch {
-	case why == stale.Stalled:
+	case why == Stalled:
 		v.Cause = CauseStalled
 	case s.gone():
 		v.Cause = CauseExited

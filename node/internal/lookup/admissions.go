@@ -11,8 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -27,11 +26,11 @@ const (
 )
 
 // An AdmissionVerifier validates an admission record, as [wire.Gate.Admission] does.
-type AdmissionVerifier func(body []byte, known admissions.Record) (wire.Admission, error)
+type AdmissionVerifier func(body []byte, known records.Admission) (wire.Admission, error)
 
 // Admissions holds the admission records of the whole network that match a lookup.
 type Admissions struct {
-	Records []admissions.Record
+	Records []records.Admission
 	Reached int
 	Missed  []fanout.Member
 
@@ -82,7 +81,7 @@ func (f *Finder) Admissions(ctx context.Context, l wire.Lookup) (Admissions, err
 		if !ok {
 			continue
 		}
-		out.Records = append(out.Records, a.Record)
+		out.Records = append(out.Records, a.Admission)
 		if a.RemovalsHash != 0 {
 			out.RemovalHashes[a.Chain.Subject().ID()] = a.RemovalsHash
 			out.Intact[a.Chain.Pin()] = true
@@ -108,7 +107,7 @@ func nameSome(names []string) string {
 }
 
 // gap says why a result is not exhaustive.
-func gap(s *overlay.Snapshot, result fanout.Result) string {
+func gap(s *ViewSnapshot, result fanout.Result) string {
 	switch {
 	case len(result.Missed) > 0:
 		return nameMissed(result.Missed) + " did not answer"
@@ -127,7 +126,7 @@ func nameMissed(missed []fanout.Member) string {
 
 // listAdmissions returns this node's part of a list of admissions: its own record, and those of the
 // members that cannot answer for themselves.
-func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overlay.Snapshot) (engine.Records, error) {
+func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *ViewSnapshot) (engine.Records, error) {
 	local, err := d.peers.Admissions(ctx)
 	if err != nil {
 		return engine.Records{}, err
@@ -140,7 +139,7 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 	}
 
 	read := d.admissionReader(l, local)
-	records := engine.Records{Rank: func(answer fanout.Answer) (uint64, bool) {
+	ranked := engine.Records{Rank: func(answer fanout.Answer) (uint64, bool) {
 		a, ok := read(answer)
 		return admissionRank(a), ok
 	}}
@@ -156,7 +155,7 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 			continue
 		}
 
-		a := wire.Admission{Record: r}
+		a := wire.Admission{Admission: r}
 		hash := r.Chain.Hash()
 		e, listed := s.Get(r.Chain.Subject().ID())
 		// A node reports the members that few others may know, and any that was asked for by name. Of the rest, it
@@ -165,11 +164,11 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		shouldReport := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
 
 		addAnswer := func(a wire.Admission) {
-			records.Answers = append(records.Answers,
-				fanout.Answer{ID: answerID(a.Record), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
+			ranked.Answers = append(ranked.Answers,
+				fanout.Answer{ID: answerID(a.Admission), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
 		}
 
-		a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]
+		a.Former = r.Former[:min(len(r.Former), records.MaxFormerNames)]
 		if shouldReport && len(a.Former) > 0 {
 			addAnswer(a)
 		}
@@ -189,12 +188,12 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 			addAnswer(a)
 		}
 	}
-	return records, nil
+	return ranked, nil
 }
 
 // answerID identifies the answer that carries r. Former names travel in an answer of their own, so that
 // the member's record of itself, which omits them, does not replace it.
-func answerID(r admissions.Record) pki.ID {
+func answerID(r records.Admission) pki.ID {
 	id := pki.ID(r.Chain.Hash())
 	if len(r.Former) > 0 {
 		id[0] ^= 1
@@ -203,8 +202,8 @@ func answerID(r admissions.Record) pki.ID {
 }
 
 // admissionReader returns a function that verifies an answer and checks that it matches the lookup.
-func (d *Directory) admissionReader(l wire.Lookup, local admissions.Log) func(fanout.Answer) (wire.Admission, bool) {
-	known := make(map[pki.ID]admissions.Record, len(local.Records))
+func (d *Directory) admissionReader(l wire.Lookup, local records.AdmissionLog) func(fanout.Answer) (wire.Admission, bool) {
+	known := make(map[pki.ID]records.Admission, len(local.Records))
 	for _, r := range local.Records {
 		known[r.Chain.Hash()], known[answerID(r)] = r, r
 	}
@@ -215,7 +214,7 @@ func (d *Directory) admissionReader(l wire.Lookup, local admissions.Log) func(fa
 		a.Seen = min(a.Seen, now)
 		a.Since = min(a.Since, now)
 		a.Witnessed = false
-		return a, err == nil && answerID(a.Record) == answer.ID && matchesAdmission(l, a.Record)
+		return a, err == nil && answerID(a.Admission) == answer.ID && matchesAdmission(l, a.Admission)
 	}
 }
 
@@ -232,12 +231,12 @@ func admissionRank(a wire.Admission) uint64 {
 }
 
 // matchesAdmission reports whether r has the lookup's name, former name or ID prefix, and one of its subjects.
-func matchesAdmission(l wire.Lookup, r admissions.Record) bool {
+func matchesAdmission(l wire.Lookup, r records.Admission) bool {
 	named := l.Peer == "" || r.Name == l.Peer || slices.Contains(r.Former, l.Peer) || hasPrefix(r.Chain.Subject().ID(), l.Peer)
 	return named && containsSubject(r.Chain, l.Subjects)
 }
 
 // containsSubject reports whether subjects is empty or has the prefix of a node or token in c.
 func containsSubject(c pki.Chain, subjects []uint64) bool {
-	return len(subjects) == 0 || admissions.Contains(c, subjects)
+	return len(subjects) == 0 || records.ChainContains(c, subjects)
 }

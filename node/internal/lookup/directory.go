@@ -5,8 +5,8 @@
 // matches of the whole network. See docs/internals/design.md for the reasons and docs/internals/protocol.md for the
 // messages.
 //
-// The package reads peers from overlay snapshots. It must use the state machine only through an
-// [overlay.Loop].
+// Queries and lookups read peers from an immutable [ViewSnapshot], so that they do not wait for the event loop. The package
+// must use the state machine only through a [Loop].
 package lookup
 
 import (
@@ -19,8 +19,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/engine"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -30,10 +29,10 @@ import (
 // it keeps in its view.
 const MaxProviders = 8
 
-// Peers supplies what a node knows about the other members. [overlay.Cache] implements it.
+// Peers supplies what a node knows about the other members. [ViewCache] implements it.
 type Peers interface {
-	Get(ctx context.Context) (*overlay.Snapshot, error)
-	Admissions(ctx context.Context) (admissions.Log, error)
+	Get(ctx context.Context) (*ViewSnapshot, error)
+	Admissions(ctx context.Context) (records.AdmissionLog, error)
 }
 
 // A Directory implements [engine.Directory]. It is safe for concurrent use.
@@ -110,8 +109,8 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (engine
 }
 
 // candidates returns the live server-mode peers that match: pinned ones first, the others shuffled.
-func (d *Directory) candidates(s *overlay.Snapshot, l wire.Lookup) []overlay.Entry {
-	var pinned, others []overlay.Entry
+func (d *Directory) candidates(s *ViewSnapshot, l wire.Lookup) []Entry {
+	var pinned, others []Entry
 	for _, e := range s.Entries {
 		switch {
 		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !d.matches(l, e.Contact):
@@ -174,7 +173,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (engine.Records, 
 }
 
 // absentRecords returns the records of the members in s that match l and cannot answer for themselves.
-func absentRecords(l wire.Lookup, s *overlay.Snapshot) (records []wire.Record) {
+func absentRecords(l wire.Lookup, s *ViewSnapshot) (records []wire.Record) {
 	for _, e := range s.Entries {
 		if !answersItself(e) && e.Listed && matches(l, e.Contact) {
 			records = append(records, listed(l, e))
@@ -197,7 +196,7 @@ func absentRecords(l wire.Lookup, s *overlay.Snapshot) (records []wire.Record) {
 
 // listed returns a peer's record for a listing. For a query's listing, a member of a standing token that
 // has left counts as evicted: no answer is due from it, and the record does not carry its chain.
-func listed(l wire.Lookup, e overlay.Entry) wire.Record {
+func listed(l wire.Lookup, e Entry) wire.Record {
 	if l.Lost && e.Standing() && e.State == view.Left {
 		e.State = view.Evicted
 	}
@@ -207,12 +206,12 @@ func listed(l wire.Lookup, e overlay.Entry) wire.Record {
 }
 
 // answersItself reports whether a peer can be expected to answer a lookup.
-func answersItself(e overlay.Entry) bool {
+func answersItself(e Entry) bool {
 	return e.State == view.Alive && !e.Unreachable && e.Mode == pki.Server
 }
 
 // open parses a lookup, and returns it with the current snapshot of the peers.
-func (d *Directory) open(ctx context.Context, question []byte) (wire.Lookup, *overlay.Snapshot, error) {
+func (d *Directory) open(ctx context.Context, question []byte) (wire.Lookup, *ViewSnapshot, error) {
 	l, err := wire.ParseLookup(question)
 	if err != nil {
 		return l, nil, err
@@ -271,7 +270,7 @@ func matches(l wire.Lookup, c *view.Contact) bool {
 // hasPrefix is id.HasPrefix, but does not format the ID if text is a name.
 func hasPrefix(id pki.ID, text string) bool { return strings.Contains(text, "_") && id.HasPrefix(text) }
 
-func recordOf(e overlay.Entry, own bool) wire.Record {
+func recordOf(e Entry, own bool) wire.Record {
 	return wire.Record{Contact: e.Contact, State: e.State, Stalled: e.Stalled, Age: e.Age, Own: own, Depth: e.Chain.Depth()}
 }
 

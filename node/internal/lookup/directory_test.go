@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -154,7 +154,7 @@ func TestAdmissionAnswersMustMatch(t *testing.T) {
 	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
 	chain := testutil.Must(pki.AdmitRoot(founder, genesis, testutil.Identity("db").Key(), time.Now()))
 	d := NewDirectory(nil, nil, wire.NewGate(genesis).Admission)
-	body := wire.EncodeAdmission(wire.Admission{Record: admissions.Record{Chain: chain, Seen: 1 << 62}}) // far in the future
+	body := wire.EncodeAdmission(wire.Admission{Admission: records.Admission{Chain: chain, Seen: 1 << 62}}) // far in the future
 	for _, test := range []struct {
 		id   pki.ID
 		l    wire.Lookup
@@ -165,7 +165,7 @@ func TestAdmissionAnswersMustMatch(t *testing.T) {
 		{chain.Hash(), wire.Lookup{Peer: "db"}, false}, // the name in an answer is not signed
 		{pki.ID{1}, wire.Lookup{}, false},              // the answer's ID is not the hash of its chain
 	} {
-		got, ok := d.admissionReader(test.l, admissions.Log{})(fanout.Answer{ID: test.id, Name: "db", Body: body})
+		got, ok := d.admissionReader(test.l, records.AdmissionLog{})(fanout.Answer{ID: test.id, Name: "db", Body: body})
 		if ok != test.want || got.Seen > time.Now().UnixMilli() {
 			t.Errorf("%+v: got accepted=%t, seen at %d; want %t and no time in the future", test.l, ok, got.Seen, test.want)
 		}

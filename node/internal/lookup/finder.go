@@ -15,11 +15,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -51,7 +50,7 @@ var (
 type Finder struct {
 	directory *Directory
 	engine    *engine.Engine
-	loop      overlay.Loop
+	loop      Loop
 	partial   atomic.Bool // see Partial
 
 	remembered remembered
@@ -95,7 +94,7 @@ type target struct {
 }
 
 // NewFinder returns a finder that sends its lookups through engine.
-func NewFinder(d *Directory, engine *engine.Engine, loop overlay.Loop) *Finder {
+func NewFinder(d *Directory, engine *engine.Engine, loop Loop) *Finder {
 	return &Finder{
 		directory: d, engine: engine, loop: loop,
 		members: newLane(), services: newLane(), recalling: make(chan struct{}, maxRecalling), raised: make(chan struct{}),
@@ -221,17 +220,17 @@ func (f *Finder) matching(l wire.Lookup, records []*view.Contact) []*view.Contac
 }
 
 // nearest returns up to limit live matches in the view, nearest group first.
-func (f *Finder) nearest(s *overlay.Snapshot, l wire.Lookup, limit int) []*view.Contact {
-	members := lists.Map(f.directory.candidates(s, l), func(e overlay.Entry) *view.Contact { return e.Contact })
+func (f *Finder) nearest(s *ViewSnapshot, l wire.Lookup, limit int) []*view.Contact {
+	members := lists.Map(f.directory.candidates(s, l), func(e Entry) *view.Contact { return e.Contact })
 	if len(members) > 1 {
 		peers := peersOf(s)
-		members = order.Nearest(members, func(c *view.Contact) int { return peers[c.ID].Rank })
+		members = latency.NearestFirst(members, func(c *view.Contact) int { return peers[c.ID].Rank })
 	}
 	return members[:min(len(members), limit)]
 }
 
 // peersOf returns the peers of a snapshot, which have RTTs and ranks, by ID.
-func peersOf(s *overlay.Snapshot) map[pki.ID]engine.Peer {
+func peersOf(s *ViewSnapshot) map[pki.ID]engine.Peer {
 	peers := make(map[pki.ID]engine.Peer, len(s.Peers))
 	for _, p := range s.Peers {
 		peers[p.ID] = p

@@ -10,7 +10,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -31,7 +30,7 @@ type Listing struct {
 }
 
 // askAll sends a lookup to every member. A zero budget selects one that suits the network's size.
-func (f *Finder) askAll(ctx context.Context, l wire.Lookup, budget time.Duration) (*overlay.Snapshot, fanout.Result, error) {
+func (f *Finder) askAll(ctx context.Context, l wire.Lookup, budget time.Duration) (*ViewSnapshot, fanout.Result, error) {
 	question, err := wire.EncodeLookup(l)
 	if err != nil {
 		return nil, fanout.Result{}, fmt.Errorf("%w: %w", fanout.ErrQuery, err)
@@ -66,7 +65,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 }
 
 // merge combines the answers to l with the matches in the local view.
-func (f *Finder) merge(l wire.Lookup, s *overlay.Snapshot, result fanout.Result) Listing {
+func (f *Finder) merge(l wire.Lookup, s *ViewSnapshot, result fanout.Result) Listing {
 	records := map[pki.ID]wire.Record{}
 	// Keep the highest-ranking report about each member other than this node.
 	for _, a := range result.Answers {
@@ -97,7 +96,7 @@ func (f *Finder) merge(l wire.Lookup, s *overlay.Snapshot, result fanout.Result)
 // exhaustive reports whether the view makes up for the members that did not answer. It must hold the
 // whole network. It does not hold the clients of other nodes, so at least one of each client's
 // servers must have answered.
-func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
+func exhaustive(s *ViewSnapshot, result fanout.Result) bool {
 	if result.Coverage == fanout.Complete {
 		return true
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 )
@@ -52,8 +51,8 @@ func (f *Finder) awaitRunning(ctx context.Context, l wire.Lookup) bool {
 
 // probeLost probes up to MaxProviders matches of l that have recently died, left or become unreachable, and reports
 // whether there are any. Searches exclude them, and gossip is slow to bring news of a member that few active peers list.
-func (f *Finder) probeLost(ctx context.Context, s *overlay.Snapshot, l wire.Lookup) bool {
-	lost := lists.Filter(s.Entries, func(e overlay.Entry) bool {
+func (f *Finder) probeLost(ctx context.Context, s *ViewSnapshot, l wire.Lookup) bool {
+	lost := lists.Filter(s.Entries, func(e Entry) bool {
 		unreachable := e.Unreachable && !e.State.Fallen()
 		failed := e.State == view.Dead || unreachable
 		mayRestart := e.State == view.Left && !s.Whole // gossip brings a return to a whole view

@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -25,7 +24,7 @@ const (
 // overdue returns the members that owe r a successful answer, sorted by name. It marks the excused ones in r.Missed, and
 // corrects r.Coverage. It uses only the result and this node's records, of which s is a snapshot from before the query.
 // It can block until the deadline; see excuse.
-func (f *Finder) overdue(ctx context.Context, deadline time.Time, s *overlay.Snapshot, l wire.Lookup, r *fanout.Result) []fanout.Member {
+func (f *Finder) overdue(ctx context.Context, deadline time.Time, s *ViewSnapshot, l wire.Lookup, r *fanout.Result) []fanout.Member {
 	f.excuse(ctx, deadline, s, l, r.Missed)
 
 	due := deadServers(s, l)
@@ -51,7 +50,7 @@ func (f *Finder) overdue(ctx context.Context, deadline time.Time, s *overlay.Sna
 }
 
 // deadServers returns the permanent servers that match l, and that are neither running nor known to have left.
-func deadServers(s *overlay.Snapshot, l wire.Lookup) map[pki.ID]fanout.Member {
+func deadServers(s *ViewSnapshot, l wire.Lookup) map[pki.ID]fanout.Member {
 	dead := map[pki.ID]fanout.Member{}
 	for _, r := range absentRecords(l, s) {
 		if r.Died {
@@ -65,9 +64,9 @@ func deadServers(s *overlay.Snapshot, l wire.Lookup) map[pki.ID]fanout.Member {
 //
 // A call can fail just before the news arrives that its peer has left or died. While that may be the case, excuse waits
 // for the failure detector, at most until the deadline. A member that is still in doubt then is not excused.
-func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snapshot, l wire.Lookup, missed []fanout.Member) {
+func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *ViewSnapshot, l wire.Lookup, missed []fanout.Member) {
 	ended := time.Now()
-	entries := map[pki.ID]overlay.Entry{} // of the missed members, as last known
+	entries := map[pki.ID]Entry{} // of the missed members, as last known
 	for _, m := range missed {
 		if e, known := s.Get(m.ID); known && !m.Excused {
 			entries[m.ID] = e
@@ -89,7 +88,7 @@ func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snap
 	})
 	for err == nil && f.refresh(ctx, entries) == nil {
 		inDoubt = applyExcuses(entries, l, missed, ended)
-		if len(inDoubt) == 0 || !chans.Sleep(ctx, excusePoll) {
+		if len(inDoubt) == 0 || !base.Sleep(ctx, excusePoll) {
 			return
 		}
 	}
@@ -97,12 +96,12 @@ func (f *Finder) excuse(ctx context.Context, deadline time.Time, s *overlay.Snap
 
 // refresh updates the entries. A full view drops a member as soon as it has left or died, but the record of admissions
 // still shows a leave.
-func (f *Finder) refresh(ctx context.Context, entries map[pki.ID]overlay.Entry) error {
+func (f *Finder) refresh(ctx context.Context, entries map[pki.ID]Entry) error {
 	return f.loop(ctx, func(now time.Time, m *gossip.Machine) {
 		for id, e := range entries {
 			switch held := m.Held(id); {
 			case held != nil:
-				e = overlay.EntryOf(now, held)
+				e = EntryOf(now, held)
 			case m.Absence(id).Left():
 				e.State = view.Left
 			case !e.Unreachable: // no more heartbeats will arrive, so it turns silent unless it has left
@@ -116,7 +115,7 @@ func (f *Finder) refresh(ctx context.Context, entries map[pki.ID]overlay.Entry) 
 
 // applyExcuses marks the members that their entries excuse from a query that has ended at the given time, and deletes those
 // entries. It returns the members that may still be excused later.
-func applyExcuses(entries map[pki.ID]overlay.Entry, l wire.Lookup, missed []fanout.Member, ended time.Time) (inDoubt []pki.ID) {
+func applyExcuses(entries map[pki.ID]Entry, l wire.Lookup, missed []fanout.Member, ended time.Time) (inDoubt []pki.ID) {
 	for i, m := range missed {
 		e, known := entries[m.ID]
 		switch {
@@ -132,7 +131,7 @@ func applyExcuses(entries map[pki.ID]overlay.Entry, l wire.Lookup, missed []fano
 }
 
 // excused reports whether no answer is due from a member that a query has missed.
-func excused(e overlay.Entry, l wire.Lookup, why fanout.Reason) bool {
+func excused(e Entry, l wire.Lookup, why fanout.Reason) bool {
 	// With any later reason, the member may have run its handler, because it has newer tags than the view.
 	lacksTags := why <= fanout.Unreachable && !matches(l, e.Contact)
 	departed := e.State == view.Left || e.State == view.Evicted
@@ -142,7 +141,7 @@ func excused(e overlay.Entry, l wire.Lookup, why fanout.Reason) bool {
 
 // silent reports whether a member's heartbeats have stopped. For one that cannot be called either, a single missing
 // heartbeat shows that, because the failure detector can take longer than a query.
-func silent(e overlay.Entry) bool {
+func silent(e Entry) bool {
 	if e.State == view.Alive {
 		heartbeatDue := e.UnreachedAt.Add(e.Period + heartbeatTransit)
 		return e.Unreachable && e.Born.Before(e.UnreachedAt) && time.Now().After(heartbeatDue)
@@ -152,7 +151,7 @@ func silent(e overlay.Entry) bool {
 }
 
 // mayBeGone reports whether a member that looks alive could not be called, and has produced no heartbeat since.
-func mayBeGone(e overlay.Entry, why fanout.Reason, ended time.Time) bool {
+func mayBeGone(e Entry, why fanout.Reason, ended time.Time) bool {
 	notCalled := why == fanout.Unreachable || why == fanout.NotRelayed
 	return notCalled && e.State == view.Alive && e.Born.Before(ended.Add(heartbeatTransit))
 }

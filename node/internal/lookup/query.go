@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -67,7 +66,7 @@ func incomplete(why, err error) error {
 // requireAnswers runs a query with RequireAnswers. A query's result does not say which members match or are dead, so it
 // lists the matching members at the same time. The view cannot replace that listing, because it may lack a member or its
 // newest tags.
-func (f *Finder) requireAnswers(ctx context.Context, s *overlay.Snapshot, q fanout.Query, budget time.Duration) (fanout.Result, error) {
+func (f *Finder) requireAnswers(ctx context.Context, s *ViewSnapshot, q fanout.Query, budget time.Duration) (fanout.Result, error) {
 	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
 	deadline := time.Now().Add(budget)
 	listCtx, cancel := context.WithDeadline(ctx, deadline)
@@ -157,7 +156,7 @@ func describeUnanswered(members []fanout.Member) string {
 // takeLost removes the records of lost members from a listing. It keeps only those that are known to match the query
 // and that neither the view nor the query has found. It returns the names of the lost members that were not found and
 // of which it is unknown whether they match.
-func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []string) {
+func takeLost(listing *Listing, s *ViewSnapshot, r fanout.Result) (names []string) {
 	listing.Records = slices.DeleteFunc(listing.Records, func(m wire.Record) bool {
 		// Keep an ordinary record, and remove that of a lost member that has turned up.
 		if e, _ := s.Get(m.ID); !m.Lost() || e.Listed || slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
@@ -172,7 +171,7 @@ func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []s
 }
 
 // unanswered returns the members that match l and have no successful answer in r, sorted by name.
-func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
+func unanswered(s *ViewSnapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
 	due := map[pki.ID]fanout.Member{}
 	evicted := map[pki.ID]bool{}
 	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}

@@ -12,7 +12,6 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 )
@@ -146,14 +145,14 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 
 // anyDropped reports whether one of the entries is no longer in the view. A search excludes the matches in the view, so
 // its failure does not show that such a member is absent.
-func (f *Finder) anyDropped(ctx context.Context, entries []overlay.Entry) bool {
+func (f *Finder) anyDropped(ctx context.Context, entries []Entry) bool {
 	if len(entries) == 0 {
 		return false
 	}
 
 	var dropped bool
 	err := f.loop(ctx, func(_ time.Time, m *gossip.Machine) {
-		dropped = slices.ContainsFunc(entries, func(e overlay.Entry) bool { return m.Held(e.ID) == nil })
+		dropped = slices.ContainsFunc(entries, func(e Entry) bool { return m.Held(e.ID) == nil })
 	})
 	return err == nil && dropped
 }

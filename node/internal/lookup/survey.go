@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -28,7 +28,7 @@ type Examination struct {
 	SawClone           bool
 
 	Finished  map[pki.ID]bool     // the members that it presumes to be finished jobs
-	Unstarted []admissions.Record // the servers that it saw join, but never run
+	Unstarted []records.Admission // the servers that it saw join, but never run
 }
 
 // diagnosisAt returns the answer to a lookup. An examination may be cached, so the time is a separate argument.

@@ -12,9 +12,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/engine"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -53,7 +52,7 @@ type fleetMember struct {
 	fleet     *fleet
 	contact   *view.Contact
 	condition condition
-	snapshot  *overlay.Snapshot
+	snapshot  *ViewSnapshot
 	directory *Directory
 	engine    *engine.Engine
 }
@@ -66,7 +65,7 @@ func newFleet(size int, random *rand.Rand, conditionOf func() condition) *fleet 
 			ID: pki.ID{1, byte(i >> 8), byte(i)}, Name: fmt.Sprintf("worker-%d", i), Mode: pki.Server, Sequence: 1_800_000_000_000,
 			Addresses: []string{fmt.Sprintf("10.0.%d.%d:7401", i/250, i%250+1)}, Features: view.Features, Release: "v0.8.0",
 		}
-		m := &fleetMember{fleet: f, contact: c, snapshot: &overlay.Snapshot{Self: overlay.Entry{Contact: c, State: view.Alive}}}
+		m := &fleetMember{fleet: f, contact: c, snapshot: &ViewSnapshot{Self: Entry{Contact: c, State: view.Alive}}}
 		if i > 0 {
 			m.condition = conditionOf()
 		}
@@ -110,7 +109,7 @@ func (m *fleetMember) list(peer *fleetMember) {
 		return
 	}
 
-	e := overlay.Entry{Contact: peer.contact, State: view.Alive, Listed: true}
+	e := Entry{Contact: peer.contact, State: view.Alive, Listed: true}
 	switch peer.condition {
 	case dead:
 		e.State = view.Dead
@@ -120,7 +119,7 @@ func (m *fleetMember) list(peer *fleetMember) {
 		s.Peers = append(s.Peers, engine.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true})
 	}
 	s.Entries = append(s.Entries, e)
-	slices.SortFunc(s.Entries, func(a, b overlay.Entry) int { return a.ID.Compare(b.ID) })
+	slices.SortFunc(s.Entries, func(a, b Entry) int { return a.ID.Compare(b.ID) })
 }
 
 func (m *fleetMember) examine(context.Context) (Examination, error) {
@@ -151,9 +150,9 @@ func (m *fleetMember) Find(ctx context.Context, question []byte, hops int) (engi
 	return m.directory.Find(ctx, question, hops)
 }
 
-func (m *fleetMember) Get(context.Context) (*overlay.Snapshot, error) { return m.snapshot, nil }
-func (m *fleetMember) Admissions(context.Context) (admissions.Log, error) {
-	return admissions.Log{}, nil
+func (m *fleetMember) Get(context.Context) (*ViewSnapshot, error) { return m.snapshot, nil }
+func (m *fleetMember) Admissions(context.Context) (records.AdmissionLog, error) {
+	return records.AdmissionLog{}, nil
 }
 func (m *fleetMember) Peers() []engine.Peer { return m.snapshot.Peers }
 func (m *fleetMember) Warm(pki.ID) bool     { return true }

@@ -1,5 +1,8 @@
-// Package outbound interprets the setting outbound.proxy, and connects through an HTTP CONNECT or SOCKS5
-// proxy. No error of this package contains a proxy's credentials, or any text that a proxy sent.
+// Package outbound reaches hosts that have no direct route. It interprets the setting outbound.proxy and connects through
+// an HTTP CONNECT or SOCKS5 proxy, and it finds the addresses of IPv4 hosts behind a NAT64 gateway (RFC 7050 and RFC 6052).
+//
+// No error of this package contains a proxy's credentials, or any text that a proxy sent. It must not decide which
+// addresses a peer may have this node dial.
 package outbound
 
 import (
@@ -23,7 +26,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/net/proxy"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -257,7 +260,7 @@ func requestSOCKS(c net.Conn, user *url.Userinfo, address string) error {
 	}
 
 	err = cmp.Or(errors.Unwrap(err), err) // the outer error only adds addresses
-	if err != nil && libtext.SOCKSLoginFailed(err) {
+	if err != nil && base.SOCKSLoginFailed(err) {
 		return loginError{err}
 	}
 	return err

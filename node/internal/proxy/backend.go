@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 const (
@@ -42,7 +42,7 @@ type Dialer func(ctx context.Context, address string) (net.Conn, error)
 type backend struct {
 	address string
 	dial    Dialer
-	budget  *flowctl.Budget
+	budget  *grpcx.Budget
 	streams atomic.Uint32 // the server's limit per connection; 0 until it is known
 
 	mu     sync.Mutex
@@ -86,7 +86,7 @@ func (b *backend) acquire(ctx context.Context, timeout time.Duration) (*backendC
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ready := attempt.AwaitConnection(ctx, c.ClientConn)
+	ready := inflight.AwaitConnection(ctx, c.ClientConn)
 	switch {
 	case !ready && ctx.Err() != nil:
 		c.release()
@@ -182,7 +182,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),
 		grpc.WithStaticConnWindowSize(connWindow),
-		grpc.WithStatsHandler(attempt.StatsHandler{}),
+		grpc.WithStatsHandler(inflight.StatsHandler{}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: recheckEvery},
 			MinConnectTimeout: acceptTime,

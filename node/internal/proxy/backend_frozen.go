@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // A client that is connected directly detects a frozen server with its keepalive pings. A forward answers those itself,
@@ -48,7 +48,7 @@ func (d *freezeDetector) observe(dial Dialer) Dialer {
 func (r *route) endCallsIfFrozen(ctx context.Context, d *freezeDetector) {
 	for ctx.Err() == nil {
 		d.heard.Store(false)
-		chans.Sleep(ctx, quietTime)
+		base.Sleep(ctx, quietTime)
 		if d.heard.Load() || r.rule.Running() == 0 {
 			continue
 		}

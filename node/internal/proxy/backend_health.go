@@ -11,10 +11,9 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -108,9 +107,9 @@ func (r *route) nextCheck(ctx context.Context) error {
 	switch {
 	case last == nil: // the first check runs at once
 	case last.failures > 0:
-		chans.Sleep(ctx, recheckEvery)
+		base.Sleep(ctx, recheckEvery)
 	default:
-		chans.Sleep(ctx, checkEvery)
+		base.Sleep(ctx, checkEvery)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
@@ -121,9 +120,9 @@ func (r *route) nextCheck(ctx context.Context) error {
 	go func() {
 		defer cancel()
 		trusted := last.health() == Healthy
-		chans.Sleep(ctx, checkTimeout)
+		base.Sleep(ctx, checkTimeout)
 		for trusted && ctx.Err() == nil && r.rule.Running() > 0 {
-			chans.Sleep(ctx, checkTimeout)
+			base.Sleep(ctx, checkTimeout)
 		}
 	}()
 
@@ -219,10 +218,10 @@ func (r *route) checkGRPC(ctx context.Context) error {
 		// gRPC's own error depends on whether its write or its read fails first.
 		return reason.NotGRPC
 	case s.Code() == codes.Unavailable:
-		return errors.New(inflight.Truncate(libtext.DialError(err), 200))
+		return errors.New(inflight.Truncate(base.DialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
-	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != provider.HealthService:
+	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != upstream.HealthService:
 		// A route to the health service itself is exempt, so that its callers can learn of NOT_SERVING.
 		return errNotServing
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // resolveEvery is the pause between two lookups of the name of a gRPC backend.
@@ -25,7 +25,7 @@ func (r *route) hasHostName() bool {
 // followName moves new calls away from the addresses that the name of a gRPC backend has lost, until ctx ends. A connection
 // would otherwise last as long as the old server runs. Calls in flight continue, and a failed lookup changes nothing.
 func (r *route) followName(ctx context.Context, resolve Resolver) {
-	for chans.Sleep(ctx, resolveEvery) {
+	for base.Sleep(ctx, resolveEvery) {
 		addresses := resolve(ctx, r.Address)
 		if len(addresses) == 0 {
 			continue

@@ -8,10 +8,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // A node never connects to a TCP backend on its own, because some servers accept only one connection, and many log or
@@ -34,7 +33,7 @@ const (
 )
 
 // A ListenerTable returns the state of host:port or unix:/path without connecting, and the TCP address that listens.
-type ListenerTable func(ctx context.Context, address string) (listening.State, netip.AddrPort)
+type ListenerTable func(ctx context.Context, address string) (sockets.Presence, netip.AddrPort)
 
 // watchTCP polls the table of listeners until ctx ends, and reports changes of the backend's health.
 func (r *route) watchTCP(ctx context.Context, changed func(RouteStatus)) {
@@ -55,7 +54,7 @@ func (r *route) watchTCP(ctx context.Context, changed func(RouteStatus)) {
 
 		pause := checkEvery
 		switch {
-		case tcp.table == listening.Unknown && current.Health != Failing:
+		case tcp.table == sockets.PresenceUnknown && current.Health != Failing:
 			pause = unknownEvery
 		case tcp.err != nil:
 			pause = recheckEvery
@@ -109,7 +108,7 @@ func (r *route) noteDial(ctx context.Context, began time.Time, err error) {
 		wasFailing := h.err != nil
 		h.dialed(began, time.Now(), err)
 		if h.working() != wasWorking || (h.err != nil) != wasFailing {
-			chans.TrySend(r.pollDue, struct{}{})
+			base.TrySend(r.pollDue, struct{}{})
 		}
 	})
 }
@@ -139,7 +138,7 @@ func (r *route) checkTCP(ctx context.Context, kind testKind) error {
 
 	listener := r.pollListener(limited)
 	h := r.tcpSnapshot()
-	if h.table == listening.Present && h.err == nil {
+	if h.table == sockets.Present && h.err == nil {
 		r.reached.Store(&backendEnd{socket: r.Socket(), address: listener, sameHost: true}) // a connection would lead there
 		return nil
 	}
@@ -159,7 +158,7 @@ func (r *route) checkTCP(ctx context.Context, kind testKind) error {
 func (r *route) connectAndClose(ctx context.Context) error {
 	var source netip.Addr
 	if r.perMember.Load() {
-		source = memberaddr.ForChecks
+		source = sockets.CheckAddress
 	}
 
 	conn, err := r.dialFrom(ctx, source)

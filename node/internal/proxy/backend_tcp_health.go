@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/call/listening"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 var errNoListener = errors.New("nothing listens on its address")
@@ -21,7 +21,7 @@ type tcpHealth struct {
 
 	longTrialAt time.Time // see trialTimeout
 
-	table listening.State // at the last poll
+	table sockets.Presence // at the last poll
 
 	// visible means that the table has shown the backend's listener. Only then does its absence prove anything, because a
 	// port that NAT rules lead to never has one.
@@ -32,26 +32,26 @@ type tcpHealth struct {
 func (h *tcpHealth) working() bool { return h.confirmed && h.err == nil }
 
 // closed reports whether the table shows that the backend is down, and so will also show its return.
-func (h *tcpHealth) closed() bool { return h.visible && h.table == listening.Absent }
+func (h *tcpHealth) closed() bool { return h.visible && h.table == sockets.Absent }
 
 // polled records the state in the table.
-func (h *tcpHealth) polled(now time.Time, state listening.State) {
+func (h *tcpHealth) polled(now time.Time, state sockets.Presence) {
 	before := h.table
 	h.table = state
 
 	switch state {
-	case listening.Present:
+	case sockets.Present:
 		h.visible = true
 		h.confirmed = true
 		// A failure beside a listener has another cause, such as a firewall, so only a connection can end it.
-		if before == listening.Absent {
+		if before == sockets.Absent {
 			h.clearFailure()
 		}
-	case listening.Absent:
+	case sockets.Absent:
 		if h.visible && h.err == nil {
 			h.fail(now, errNoListener)
 		}
-	case listening.Unknown:
+	case sockets.PresenceUnknown:
 		h.visible = false
 		if errors.Is(h.err, errNoListener) {
 			h.clearFailure()

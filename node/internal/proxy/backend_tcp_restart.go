@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // A KnownBackend is what a route has learned about its TCP backend. The next program could not find that out without
@@ -28,7 +28,7 @@ func (r *Routes) KnownBackends() (known []KnownBackend) {
 		}
 
 		h := rt.tcpSnapshot()
-		k := KnownBackend{Service: rt.Service, Address: rt.Address, Visible: h.visible, Absent: h.table == listening.Absent, Confirmed: h.confirmed}
+		k := KnownBackend{Service: rt.Service, Address: rt.Address, Visible: h.visible, Absent: h.table == sockets.Absent, Confirmed: h.confirmed}
 		if h.err != nil {
 			k.Failure = h.err.Error()
 			k.TimedOut = timedOut(h.err)
@@ -46,20 +46,20 @@ func (r *Routes) RecallBackends(known []KnownBackend) {
 			continue
 		}
 		rt.updateTCP(func(h *tcpHealth) { h.recall(time.Now(), k) })
-		chans.TrySend(rt.pollDue, struct{}{})
+		base.TrySend(rt.pollDue, struct{}{})
 	}
 }
 
 // recall restores the health from before a restart, unless the table has since shown the listener.
 func (h *tcpHealth) recall(now time.Time, k KnownBackend) {
-	if h.table == listening.Present {
+	if h.table == sockets.Present {
 		return
 	}
 
 	h.visible = k.Visible
 	h.confirmed = k.Confirmed
 	if k.Absent {
-		h.table = listening.Absent
+		h.table = sockets.Absent
 	}
 	if k.Failure == "" {
 		return

@@ -4,18 +4,17 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 )
 
 // A frame is one encoded message, or a piece of one.
 type frame struct {
 	data  mem.BufferSlice
-	piece flowctl.Piece
+	piece grpcx.Piece
 }
 
 // receive reads the next message or piece of a stream.
-func (f *frame) receive(from messageStream, r *flowctl.Reader) error {
+func (f *frame) receive(from messageStream, r *grpcx.WindowReader) error {
 	if err := from.RecvMsg(f); err != nil {
 		return err
 	}
@@ -27,7 +26,7 @@ func (f *frame) receive(from messageStream, r *flowctl.Reader) error {
 func (f *frame) messageSize() int { return max(f.data.Len(), f.piece.Total) }
 
 // isPiece reports whether the frame is anything but a whole, uncompressed message.
-func (f *frame) isPiece() bool { return f.piece != flowctl.Piece{} }
+func (f *frame) isPiece() bool { return f.piece != grpcx.Piece{} }
 
 // message returns the argument for one SendMsg that passes the frame on. The caller must still free the frame.
 func (f *frame) message() any {
@@ -44,7 +43,7 @@ func (f *frame) free() {
 }
 
 // Codec returns the codec that passes frames through unchanged.
-func Codec() encoding.CodecV2 { return codec.Codec{} }
+func Codec() encoding.CodecV2 { return grpcx.Codec{} }
 
 // Encode returns a new reference to the frame's bytes, which gRPC frees after sending them.
 func (f *frame) Encode() (mem.BufferSlice, error) {

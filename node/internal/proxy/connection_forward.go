@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
@@ -78,7 +78,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	}
 	call.Multiplex()
 
-	whole := &wholeConn{Conn: c.Conn, requests: frames.NewScanner(true)}
+	whole := &wholeConn{Conn: c.Conn, requests: grpcx.NewFrameScanner(true)}
 	client := newSocket(whole)
 	var responses *filter
 	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
@@ -140,7 +140,7 @@ func (s *grpcServer) dismissWhenDraining(ctx context.Context, up *upstream.Upstr
 type wholeConn struct {
 	net.Conn
 	latest   uint32 // the highest stream that the client has opened
-	requests frames.Scanner
+	requests grpcx.FrameScanner
 	closing  sync.Once
 }
 
@@ -182,7 +182,7 @@ func newFallbackConn(f *forward, conn *clientConn) net.Conn {
 	conn.release = func() { cancel(); release() }
 	c := fallbackConn{conn, newFilter(func(data net.Buffers) error { _, err := data.WriteTo(conn); return err })}
 	go func() {
-		for chans.Sleep(ctx, upgradeEvery); ctx.Err() == nil; chans.Sleep(ctx, upgradeEvery) {
+		for base.Sleep(ctx, upgradeEvery); ctx.Err() == nil; base.Sleep(ctx, upgradeEvery) {
 			if up := f.upstreams.Current(); len(up.Providers().Usable()) > 0 && up.Fallback() == "" && up.Failure() == nil {
 				c.responses.goAway()
 			}

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/upstream"
@@ -241,7 +241,7 @@ func TestWholeConnFindsTheLatestStream(t *testing.T) {
 		client, ours := newPipe(nil, nil)
 		_, _ = io.WriteString(client, http2.ClientPreface+s.sent.String())
 		_ = client.Close()
-		c := &wholeConn{Conn: ours, requests: frames.NewScanner(true)}
+		c := &wholeConn{Conn: ours, requests: grpcx.NewFrameScanner(true)}
 		for err := error(nil); err == nil; {
 			_, err = c.Read(make([]byte, size))
 		}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
@@ -48,7 +48,7 @@ func (t *Tunnel) Wait() error {
 func (t *Tunnel) Read(b []byte) (int, error) {
 	n, err := t.pipe.Read(b)
 	if errors.Is(err, syscall.ECONNRESET) {
-		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, libtext.DialError(t.Wait())))
+		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, base.DialError(t.Wait())))
 	}
 	return n, err
 }

@@ -22,8 +22,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/upstream"
@@ -51,10 +49,10 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// dialPeer returns a peer with a plaintext connection to address, which reports to [attempt.StatsHandler] like those of a node.
+// dialPeer returns a peer with a plaintext connection to address, which reports to [inflight.StatsHandler] like those of a node.
 func dialPeer(t *testing.T, id pki.ID, address string) fakePeer {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(attempt.StatsHandler{}),
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(inflight.StatsHandler{}),
 		grpc.WithMaxHeaderListSize(resetSize)) // as on a node; a provider cannot force a reset without it
 	if err != nil {
 		t.Fatal(err)
@@ -149,8 +147,8 @@ type roundRobin struct {
 	next  atomic.Int32
 }
 
-func (c *roundRobin) Snapshot(bool) provider.Snapshot     { return c }
-func (*roundRobin) LastResorts() []provider.LastResort    { return nil }
+func (c *roundRobin) Snapshot(bool) upstream.Snapshot     { return c }
+func (*roundRobin) LastResorts() []upstream.LastResort    { return nil }
 func (*roundRobin) Absent() []gossip.Place                { return nil }
 func (*roundRobin) CheckMembership(context.Context) error { return nil }
 
@@ -175,7 +173,7 @@ func (c *roundRobin) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 // peer.
 func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	p := c.peers[int(c.next.Add(1)-1)%len(c.peers)]
-	attempt.FromContext(ctx).Picked(p.id)
+	inflight.AttemptFrom(ctx).Picked(p.id)
 	return p.conn.NewStream(ctx, desc, method, opts...)
 }
 

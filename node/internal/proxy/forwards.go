@@ -16,12 +16,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/conn/handoff"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -53,7 +51,7 @@ type ForwardsConfig struct {
 	Routes *Routes
 
 	// Handover holds the ports and tunnels that outlive a restart. It may be nil.
-	Handover *handover.Set
+	Handover *sockets.Handover
 
 	Spools *SpoolDir // may be nil
 
@@ -113,7 +111,7 @@ func NewForwards(c ForwardsConfig) *Forwards {
 		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
 	if c.Handover == nil {
-		c.Handover = new(handover.Set)
+		c.Handover = new(sockets.Handover)
 	}
 	if c.ProviderRestarts == nil {
 		c.ProviderRestarts = func(context.Context) context.Context { return nil }
@@ -128,7 +126,7 @@ func NewForwards(c ForwardsConfig) *Forwards {
 }
 
 // PortKey identifies the port of a rule across reloads and restarts. Each rule with port 0 has its own.
-func PortKey(rule config.Passage) string { return handover.Key(rule.Address, rule.Service) }
+func PortKey(rule config.Passage) string { return sockets.ListenerKey(rule.Address, rule.Service) }
 
 // open takes the inherited listener of a rule, or binds its address.
 func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
@@ -146,7 +144,7 @@ func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
 		p.listener = p.members.listeners
 	}
 
-	p.socket = handoff.New(p.listener)
+	p.socket = sockets.NewSharedListener(p.listener)
 	p.address = addrPortOf(p.listener.Addr())
 	p.file, _ = p.listener.(socketFile)
 	return p, nil
@@ -341,7 +339,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		providers := up.Providers().Usable()
 		if m := e.port.members; m != nil {
 			failure = m.failures()
-			providers = lists.Filter(providers, func(p gossip.Place) bool { return m.listeners.has(memberaddr.Of(p.ID)) })
+			providers = lists.Filter(providers, func(p gossip.Place) bool { return m.listeners.has(sockets.MemberAddress(p.ID)) })
 		}
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{

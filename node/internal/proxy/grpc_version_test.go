@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -45,13 +45,13 @@ func TestUndocumentedStreamMethods(t *testing.T) {
 func TestErrorTextsOfGRPC(t *testing.T) {
 	peer := grpcPeer(t, first, new(atomic.Int32), echoAll)
 	err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("long"), new(wrapperspb.StringValue), grpc.MaxCallRecvMsgSize(1))
-	if !libtext.MessageTooLarge(err) {
+	if !base.MessageTooLarge(err) {
 		t.Errorf("MessageTooLarge does not recognize %v", err)
 	}
 	conn := testutil.Must(grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed })))
 	defer conn.Close()
-	if _, _, err := say(conn); libtext.DialError(err) != net.ErrClosed.Error() {
+	if _, _, err := say(conn); base.DialError(err) != net.ErrClosed.Error() {
 		t.Errorf("DialError does not recognize %v", err)
 	}
 }

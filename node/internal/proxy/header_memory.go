@@ -4,7 +4,7 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -53,7 +53,7 @@ func (c *metadataClaim) release() {
 // The claim never shrinks, because the decoder keeps its largest buffer for as long as the connection lasts.
 type blockMeter struct {
 	claim   *inflight.HeaderClaim
-	scanner frames.Scanner
+	scanner grpcx.FrameScanner
 	current int // bytes of the block in progress
 	largest int
 }

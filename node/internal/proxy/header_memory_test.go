@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -31,7 +31,7 @@ import (
 
 // newSmallTracker returns a tracker with the least memory for headers.
 func newSmallTracker() *inflight.Tracker {
-	return inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(24 << 20)})
+	return inflight.NewTracker(inflight.Config{Budget: grpcx.NewBudget(24 << 20)})
 }
 
 // exhaustHeaderMemory claims all the memory for headers that is left, until free is called. It returns how much that is.

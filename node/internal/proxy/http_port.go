@@ -14,11 +14,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/http1"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
 // maxProxyConns is high enough that a request beyond a rule's limit gets an answer.
@@ -68,7 +67,7 @@ func (s *httpServer) Serve(l net.Listener) {
 			return
 		case err != nil:
 			logged.Do(func() { s.config.Log.Warn("cannot accept a connection", "port", l.Addr().String(), "error", err) })
-			chans.Sleep(s.ctx, acceptPause)
+			base.Sleep(s.ctx, acceptPause)
 		default:
 			s.running.Go(func() { s.serveConn(conn.(*proxyConn)) })
 		}
@@ -122,7 +121,7 @@ func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 	table := *s.table.Load()
 	f := table[host.service]
 	if f == nil { // a service with a rule of its own never uses this one, whose list may be wider
-		f = table[provider.AnyService]
+		f = table[upstream.AnyService]
 	}
 	switch {
 	case f == nil:
@@ -226,4 +225,4 @@ func tunnelStatus(err error) int {
 }
 
 // reasonOf returns the text of a tunnel's status, which a peer can have chosen.
-func reasonOf(err error) string { return inflight.Truncate(libtext.DialError(err), 500) }
+func reasonOf(err error) string { return inflight.Truncate(base.DialError(err), 500) }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/errno"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -92,7 +92,7 @@ func TestHTTPProxyEndsConnectionsAsTheyEnded(t *testing.T) {
 			ends := open()
 			_ = ends[first].SetLinger(0)
 			_ = ends[first].Close()
-			if _, err := io.ReadAll(ends[1-first]); !errno.Is(err, syscall.ECONNRESET) {
+			if _, err := io.ReadAll(ends[1-first]); !base.IsErrno(err, syscall.ECONNRESET) {
 				t.Errorf("%q: end %d has reset the connection, but the other got %v", request, first, err)
 			}
 
@@ -119,7 +119,7 @@ func TestHTTPProxyResetsATruncatedResponse(t *testing.T) {
 	readThrough(t, client, "part")
 	_ = server.SetLinger(0)
 	_ = server.Close()
-	if _, err := io.ReadAll(client); !errno.Is(err, syscall.ECONNRESET) {
+	if _, err := io.ReadAll(client); !base.IsErrno(err, syscall.ECONNRESET) {
 		t.Errorf("got %v, want a reset", err)
 	}
 }
@@ -156,7 +156,7 @@ func TestHTTPProxyResetsAResponseWhenItsNodeExits(t *testing.T) {
 
 	client, node, _ := download()
 	_ = node.Close()
-	if _, err := io.ReadAll(client); !errno.Is(err, syscall.ECONNRESET) {
+	if _, err := io.ReadAll(client); !base.IsErrno(err, syscall.ECONNRESET) {
 		t.Errorf("truncated response: got %v, want a reset", err)
 	}
 

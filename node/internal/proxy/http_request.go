@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // A client that has closed its connection looks like one that has half-closed it, and that still awaits its response. The
@@ -30,7 +30,7 @@ var errUnwanted = errors.New("the backend takes no more of the request")
 // awaitTunnel returns once the tunnel has opened or failed. It cancels a request without a body if its client leaves
 // before that. A body is always delivered, because its sender need not wait for a response.
 func (x *exchange) awaitTunnel() {
-	if x.request.Received() && chans.Sleep(x.opened, maxOpening) && x.conn.awaitEnd(x.opened) != nil {
+	if x.request.Received() && base.Sleep(x.opened, maxOpening) && x.conn.awaitEnd(x.opened) != nil {
 		x.cancel()
 	}
 	<-x.opened.Done()
@@ -114,14 +114,14 @@ func (x *exchange) abandonUpload() {
 
 	// The response shows a success, so only a failed write can show the loss. A client that is blocked in a write may
 	// never read the rest of the response.
-	chans.Sleep(x.responded, lastRead)
+	base.Sleep(x.responded, lastRead)
 	x.client.close()
 }
 
 // limitSilence waits for the end of the response, and leaves the tunnel if the backend sends nothing for maxSilence.
 func (x *exchange) limitSilence() {
 	for wait := maxSilence; wait > 0; wait = maxSilence - x.in.silence() {
-		if !chans.Sleep(x.responded, wait) {
+		if !base.Sleep(x.responded, wait) {
 			return
 		}
 	}
@@ -140,7 +140,7 @@ func (x *exchange) closeTunnel() {
 	}
 
 	// A backend that closes its end in time counts as no error.
-	if !x.delivered || chans.Sleep(x.ended, lastRead) {
+	if !x.delivered || base.Sleep(x.ended, lastRead) {
 		x.leave()
 	}
 }

@@ -8,8 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 )
@@ -60,7 +59,7 @@ func (s *httpServer) tunnelToHost(ctx context.Context, f *forward, host proxyHos
 	switch {
 	case host.member != "":
 		return s.tunnelToMember(ctx, f, host, client)
-	case f.service == provider.AnyService:
+	case f.service == upstream.AnyService:
 		return s.tunnelToService(ctx, f, host.service, client)
 	}
 	return f.carry(ctx, client, nil)
@@ -90,7 +89,7 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	}
 
 	// The member need not advertise the service, so that a new route works at once.
-	if conn == nil || up.Filter().CheckRecord(provider.PlaceOf(member)).Has(provider.WrongTags) {
+	if conn == nil || up.Filter().CheckRecord(upstream.PlaceOf(member)).Has(upstream.WrongTags) {
 		return status.Errorf(codes.PermissionDenied, "forward %s does not select the member %s", up.Service, host.member)
 	}
 
@@ -102,7 +101,7 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	case code == codes.Unimplemented:
 		return status.Errorf(code, "member %s has no TCP route named %s", host.member, host.service)
 	case code == codes.Unavailable:
-		return status.Errorf(code, "member %s: %s", host.member, libtext.DialError(err))
+		return status.Errorf(code, "member %s: %s", host.member, base.DialError(err))
 	}
 	return err
 }

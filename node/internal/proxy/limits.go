@@ -10,8 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -47,7 +46,7 @@ func (l limits) checkSize(f *frame, d inflight.Direction) error {
 
 // tooLarge returns the error for a message above the limit. Its size is 0 if it is unknown.
 func (l limits) tooLarge(d inflight.Direction, size int) error {
-	return attempt.SizeError{Size: size, Limit: l.maxMessage, Response: d == inflight.Response, AtRoute: l.atRoute}
+	return inflight.SizeError{Size: size, Limit: l.maxMessage, Response: d == inflight.Response, AtRoute: l.atRoute}
 }
 
 // noteRequestError records an error of RecvMsg on the caller's stream if the size limit has caused it. gRPC has already
@@ -62,7 +61,7 @@ func (l limits) noteRequestError(err error) {
 // is the cause. compression is the encoding of the response if the node decompresses it.
 func (l limits) explainRejection(err error, compression string) error {
 	switch {
-	case libtext.MessageTooLarge(err): // the code alone could also stand for a reset stream
+	case base.MessageTooLarge(err): // the code alone could also stand for a reset stream
 		return l.tooLarge(inflight.Response, 0)
 	case status.Code(err) == codes.Internal && lacksDecompressor(compression):
 		return status.Error(codes.Internal, unsupportedEncoding("response", compression))
@@ -74,7 +73,7 @@ func (l limits) explainRejection(err error, compression string) error {
 // It may add to the trailers, which must have been stripped. fromBackend says whether they had backendErrorKey.
 func (l limits) explainStatus(err error, trailer metadata.MD, fromBackend bool) error {
 	switch {
-	case !libtext.MessageTooLarge(err):
+	case !base.MessageTooLarge(err):
 		return err
 	case l.atRoute:
 		trailer[backendErrorKey] = []string{"true"}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -157,7 +157,7 @@ func (r *Routes) Unlisten(service string) {
 func endWhenIdle(ctx, stopping context.Context, p *pipe, undelivered func() bool, end func()) (stop func() bool) {
 	return context.AfterFunc(stopping, func() {
 		for idleFor := p.idle(); (idleFor < idleTime || undelivered()) && ctx.Err() == nil; idleFor = p.idle() {
-			chans.Sleep(ctx, idleTime-idleFor%idleTime)
+			base.Sleep(ctx, idleTime-idleFor%idleTime)
 		}
 		if ctx.Err() == nil {
 			end()

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // A listenerSet accepts the connections of several listeners, which can change. It is safe for concurrent use.
@@ -116,7 +116,7 @@ func (s *listenerSet) Close() error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !chans.Closed(s.closed) {
+	if !base.IsClosed(s.closed) {
 		close(s.closed)
 	}
 	return nil

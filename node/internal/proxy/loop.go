@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
 // Validation rejects a route whose backend has the address of a forward, but it cannot know every name of this host. If
@@ -68,7 +68,7 @@ func (r *Routes) loopOf(rt *route) error {
 	for _, e := range *forwards.entries.Load() {
 		up := e.upstreams.Current()
 		atMemberAddress := e.port.members != nil && to.address.Port() == e.port.members.port && e.port.members.listeners.has(to.address.Addr())
-		if provider.IncludesSelf(up.Passage) && (atMemberAddress || to.is(up.Socket(), e.port.address)) {
+		if upstream.IncludesSelf(up.Passage) && (atMemberAddress || to.is(up.Socket(), e.port.address)) {
 			return errLoop
 		}
 	}

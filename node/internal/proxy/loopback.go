@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
@@ -83,7 +82,7 @@ func (r *Routes) startLoopback(self func() pki.Member) bool {
 
 		// NewClient fails only for invalid options.
 		l.shared, _ = grpc.NewClient("passthrough:///self", append(budget.DialOptions(window, nil),
-			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(attempt.StatsHandler{}),
+			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(inflight.StatsHandler{}),
 			grpc.WithStaticConnWindowSize(connWindow), grpc.WithMaxHeaderListSize(resetSize), grpc.WithContextDialer(l.dial),
 		)...)
 		l.started.Store(true)

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // With member addresses, a route tests its backend from that range, and still notes where it has led, which detects loops.
@@ -22,8 +22,8 @@ func TestCheckUsesTheRangeOfMemberAddresses(t *testing.T) {
 	}
 	defer conn.Close()
 
-	if got := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(); got != memberaddr.ForChecks {
-		t.Errorf("got a connection from %s, want %s", got, memberaddr.ForChecks)
+	if got := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(); got != sockets.CheckAddress {
+		t.Errorf("got a connection from %s, want %s", got, sockets.CheckAddress)
 	}
 	if got := rt.reached.Load(); got == nil || !got.is("", addrPortOf(l.Addr())) {
 		t.Errorf("the route noted %+v, want %s", got, l.Addr())

@@ -10,14 +10,13 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
 // memberPorts holds the listeners of a forward on members:PORT, one at the address of each holder. It also listens at
-// [memberaddr.ForChecks], which leads nowhere, but keeps a server from binding the wildcard address while there is no holder.
+// [sockets.CheckAddress], which leads nowhere, but keeps a server from binding the wildcard address while there is no holder.
 type memberPorts struct {
 	key       string
 	port      uint16
@@ -25,18 +24,18 @@ type memberPorts struct {
 	listeners *listenerSet
 
 	mu        sync.Mutex
-	rule      config.Passage     // of the latest assignment, if there was one
-	holders   memberaddr.Holders // likewise
+	rule      config.Passage  // of the latest assignment, if there was one
+	holders   sockets.Holders // likewise
 	addresses map[netip.Addr]*memberPort
-	excess    []memberaddr.Assignment // beyond memberaddr.MaxListeners
-	assigned  chan struct{}           // closed and replaced by each assignment
+	excess    []sockets.Assignment // beyond sockets.MaxMemberListeners
+	assigned  chan struct{}        // closed and replaced by each assignment
 	tunnels   map[*memberTunnel]struct{}
 	lastUsed  time.Time // when a tunnel last ended
 }
 
 // A memberPort is one address of a forward on members:PORT.
 type memberPort struct {
-	memberaddr.Assignment
+	sockets.Assignment
 	bindErr error
 	failure health.Check // of the latest connection; zero if that has opened
 }
@@ -54,13 +53,13 @@ func newMemberPorts(key string, first net.Listener, c ForwardsConfig) *memberPor
 }
 
 // handOver keeps the listeners for the next program. They share one key, because each knows its address.
-func (m *memberPorts) handOver(set *handover.Set) {
+func (m *memberPorts) handOver(set *sockets.Handover) {
 	kept := map[netip.Addr]net.Listener{}
 	m.listeners.release(func(address netip.Addr, l net.Listener) { kept[address] = l })
 
-	set.KeepListener(m.key, kept[memberaddr.ForChecks]) // first, as newMemberPorts expects
+	set.KeepListener(m.key, kept[sockets.CheckAddress]) // first, as newMemberPorts expects
 	for address, l := range kept {
-		if address != memberaddr.ForChecks {
+		if address != sockets.CheckAddress {
 			set.KeepListener(m.key, l)
 		}
 		_ = l.Close() // in case it could not be kept
@@ -84,7 +83,7 @@ func (f *Forwards) MemberLists() MemberLists {
 
 // AssignAddresses gives the forwards on members:PORT the holders of their allow lists. It reports false if an address
 // could not be bound, which the next call tries again. Calls must not overlap.
-func (f *Forwards) AssignAddresses(holders map[config.AllowList]memberaddr.Holders) (bound bool) {
+func (f *Forwards) AssignAddresses(holders map[config.AllowList]sockets.Holders) (bound bool) {
 	bound = true
 	for _, e := range *f.entries.Load() {
 		rule := e.upstreams.Current().Passage
@@ -107,7 +106,7 @@ func (m *memberPorts) usedSince(since time.Time) bool {
 }
 
 // assign replaces the addresses, and reports whether all of them could be bound.
-func (m *memberPorts) assign(rule config.Passage, holders memberaddr.Holders) (bound bool) {
+func (m *memberPorts) assign(rule config.Passage, holders sockets.Holders) (bound bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if rule == m.rule && maps.Equal(holders, m.holders) {
@@ -117,9 +116,9 @@ func (m *memberPorts) assign(rule config.Passage, holders memberaddr.Holders) (b
 	m.holders = holders
 
 	// Without the option local, the node's own address is left to its server.
-	isServed := func(a memberaddr.Assignment) bool { return rule.Local || a.Contested() || !a.Holders[0].Self }
-	all := lists.Filter(memberaddr.Assign(holders), isServed)
-	count := min(len(all), memberaddr.MaxListeners)
+	isServed := func(a sockets.Assignment) bool { return rule.Local || a.Contested() || !a.Holders[0].Self }
+	all := lists.Filter(sockets.AssignAddresses(holders), isServed)
+	count := min(len(all), sockets.MaxMemberListeners)
 
 	previous := m.addresses
 	m.addresses = make(map[netip.Addr]*memberPort, count)
@@ -146,7 +145,7 @@ func (m *memberPorts) assign(rule config.Passage, holders memberaddr.Holders) (b
 func (m *memberPorts) bind() (bound bool) {
 	wanted := func(address netip.Addr) bool {
 		p := m.addresses[address]
-		return address == memberaddr.ForChecks || (p != nil && !p.Contested())
+		return address == sockets.CheckAddress || (p != nil && !p.Contested())
 	}
 	m.listeners.retain(wanted)
 

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -116,14 +116,14 @@ func (p memberPort) hasFailed() bool {
 func (m *memberPorts) problemsOf(p memberPort) []health.Check {
 	switch {
 	case p.Contested():
-		return lists.Map(p.Holders[:min(len(p.Holders), maxNamedRivals)], func(h memberaddr.Holder) health.Check {
-			rivals := lists.Filter(p.Holders, func(other memberaddr.Holder) bool { return other.ID != h.ID })
-			names := lists.Map(rivals, func(other memberaddr.Holder) string { return fmt.Sprintf("%s (%s)", other.Label(), other.ID) })
+		return lists.Map(p.Holders[:min(len(p.Holders), maxNamedRivals)], func(h sockets.Holder) health.Check {
+			rivals := lists.Filter(p.Holders, func(other sockets.Holder) bool { return other.ID != h.ID })
+			names := lists.Map(rivals, func(other sockets.Holder) string { return fmt.Sprintf("%s (%s)", other.Label(), other.ID) })
 			message := fmt.Sprintf("%s leads to no member, because it is also the address of %s",
 				netip.AddrPortFrom(p.Address, m.port), lists.JoinFirst(names, maxNamedRivals))
 			return m.addressProblem(h, reason.Collision, message)
 		})
-	case errno.Is(p.bindErr, syscall.EADDRINUSE):
+	case base.IsErrno(p.bindErr, syscall.EADDRINUSE):
 		message := fmt.Sprintf("another program listens on %s", netip.AddrPortFrom(p.Address, m.port))
 		return []health.Check{m.addressProblem(p.Holders[0], reason.AddressInUse, message)}
 	case p.bindErr != nil:
@@ -136,12 +136,12 @@ func (m *memberPorts) problemsOf(p memberPort) []health.Check {
 func (m *memberPorts) checkLimit() []health.Check {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	running := lists.Filter(m.excess, func(a memberaddr.Assignment) bool { return a.Holders[0].Running })
+	running := lists.Filter(m.excess, func(a sockets.Assignment) bool { return a.Holders[0].Running })
 	if len(running) == 0 {
 		return nil
 	}
 	message := fmt.Sprintf("the allow list accepts %d running members, but a forward listens for at most %d",
-		memberaddr.MaxListeners+len(running), memberaddr.MaxListeners)
+		sockets.MaxMemberListeners+len(running), sockets.MaxMemberListeners)
 	return []health.Check{m.addressProblem(running[0].Holders[0], reason.TooManyMembers, message)}
 }
 
@@ -151,15 +151,15 @@ func unverified() health.Check {
 }
 
 // addressProblem returns the check for a holder whose address does not lead to it.
-func (m *memberPorts) addressProblem(h memberaddr.Holder, why reason.Code, message string) health.Check {
+func (m *memberPorts) addressProblem(h sockets.Holder, why reason.Code, message string) health.Check {
 	return m.about(h, health.Check{Time: time.Now(), Cause: health.CauseAddress, Reason: why, Message: message})
 }
 
 // about adds a holder and its address to a check.
-func (m *memberPorts) about(h memberaddr.Holder, c health.Check) health.Check {
+func (m *memberPorts) about(h sockets.Holder, c health.Check) health.Check {
 	c.Provider = h.ID.String()
 	c.Name = cmp.Or(c.Name, h.Label())
-	c.Address = netip.AddrPortFrom(memberaddr.Of(h.ID), m.port).String()
+	c.Address = netip.AddrPortFrom(sockets.MemberAddress(h.ID), m.port).String()
 	return c
 }
 

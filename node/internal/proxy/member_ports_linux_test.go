@@ -7,17 +7,16 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // BenchmarkMemberListeners reports the heap and the stacks that the most listeners of one forward hold.
 func BenchmarkMemberListeners(b *testing.B) {
-	holders := memberaddr.Holders{}
-	for i := range memberaddr.MaxListeners {
+	holders := sockets.Holders{}
+	for i := range sockets.MaxMemberListeners {
 		id := testutil.Identity(fmt.Sprint(i)).ID()
-		holders[id] = memberaddr.Holder{ID: id}
+		holders[id] = sockets.Holder{ID: id}
 	}
 	inUse := func() float64 {
 		var stats runtime.MemStats
@@ -29,8 +28,8 @@ func BenchmarkMemberListeners(b *testing.B) {
 	most := 0.0 // later rounds reuse the stacks of the first
 	for b.Loop() {
 		before := inUse()
-		first := testutil.Must(memberaddr.Reserve("0", net.Listen))
-		m := newMemberPorts("members:0", first, ForwardsConfig{Listen: net.Listen, Handover: new(handover.Set)})
+		first := testutil.Must(sockets.ReservePort("0", net.Listen))
+		m := newMemberPorts("members:0", first, ForwardsConfig{Listen: net.Listen, Handover: new(sockets.Handover)})
 		if !m.assign(config.Passage{}, holders) {
 			b.Fatal("an address could not be bound")
 		}

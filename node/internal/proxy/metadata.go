@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -109,7 +108,7 @@ func reserved(key string) bool {
 }
 
 // addPeerID adds the ID of the peer that may have seen a call to md, and returns md.
-func addPeerID(md metadata.MD, a *attempt.Attempt) metadata.MD {
+func addPeerID(md metadata.MD, a *inflight.Attempt) metadata.MD {
 	if id := a.Peer(); !id.IsZero() && a.Handed() {
 		md[PeerID] = []string{textOf(id)}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -26,7 +26,7 @@ const maxRequestWait = 15 * time.Second
 type pacer struct {
 	call     *inflight.Call
 	unmarked int              // bytes since the last mark
-	queued   *codec.QueueMark // nil until the first mark
+	queued   *grpcx.QueueMark // nil until the first mark
 }
 
 // mark reports whether the caller must wait after it has sent and freed f. If so, it adds a mark to f.
@@ -37,7 +37,7 @@ func (p *pacer) mark(f *frame) bool {
 	}
 
 	if p.queued == nil {
-		p.queued = codec.NewQueueMark()
+		p.queued = grpcx.NewQueueMark()
 	}
 	p.unmarked = 0
 	p.queued.Ref() // f.free releases it

@@ -17,10 +17,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -41,7 +41,7 @@ func callOwnRoute(t *testing.T, protocol, method string) (grpc.ClientStream, net
 			conn, err := backend.connect(ctx, self)
 			return struct{ net.Conn }{conn}, err // a bare pipe would stand for a program in this process
 		},
-		Calls:      inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(1)}),
+		Calls:      inflight.NewTracker(inflight.Config{Budget: grpcx.NewBudget(1)}),
 		MaxMessage: 1 << 20, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
 	})
 	routes.Apply([]config.Passage{{Service: "a.B", Protocol: protocol, Address: "127.0.0.1:1", Allow: config.Allow("*")}}, 0)
@@ -55,7 +55,7 @@ func callOwnRoute(t *testing.T, protocol, method string) (grpc.ClientStream, net
 func acceptCall(t *testing.T, l net.Listener) grpc.ServerStream {
 	calls := make(chan grpc.ServerStream)
 	handle := func(_ any, in grpc.ServerStream) error {
-		if method, _ := grpc.Method(in.Context()); serviceOf(method) == provider.HealthService {
+		if method, _ := grpc.Method(in.Context()); serviceOf(method) == upstream.HealthService {
 			return status.Error(codes.Unimplemented, "")
 		}
 		calls <- in
@@ -128,7 +128,7 @@ func TestStalledTunnelQueuesOneMessage(t *testing.T) {
 
 // scarceCall returns a call of a forward whose budget has no capacity for a write queue.
 func scarceCall(t *testing.T) *inflight.Call {
-	calls := inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(1)})
+	calls := inflight.NewTracker(inflight.Config{Budget: grpcx.NewBudget(1)})
 	rule := calls.NewRule(inflight.Client, "a.B", allow.List{})
 	return testutil.Must(rule.Begin(t.Context(), calls.Open(inflight.Local, nil), pki.Member{}, nil))
 }

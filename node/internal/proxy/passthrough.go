@@ -10,9 +10,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -47,7 +45,7 @@ type passthrough struct {
 // newPassthrough returns the passthrough for in, which is a call to an application or to one gRPC service. The caller
 // must close the result.
 func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, l limits) *passthrough {
-	requests := flowctl.Inbound(in.Context())
+	requests := grpcx.InboundReader(in.Context())
 	p := &passthrough{
 		source: source{in: in, reader: requests, call: call, limits: l, pace: pacer{call: call}},
 		method: method, limits: l,
@@ -77,7 +75,7 @@ func (p *passthrough) close() {
 
 // run makes the call on conn and carries it to its end. The trailers are for the caller, unless the
 // call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
-func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, seen *attempt.Attempt, compression string) (metadata.MD, error) {
+func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, seen *inflight.Attempt, compression string) (metadata.MD, error) {
 	ctx = metadata.NewOutgoingContext(ctx, p.headers)
 	// A complete source can neither fail nor block, so its outbound stream can simply end with the inbound call.
 	cancel := func() {}
@@ -86,7 +84,7 @@ func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, se
 	}
 	defer cancel()
 
-	responses, readerOption := flowctl.Outbound()
+	responses, readerOption := grpcx.OutboundReader()
 	responses.SplitAbove(p.limits.maxMessage)
 	p.source.call.Watch(inflight.Response, responses)
 	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(p.limits.maxMessage))
@@ -101,7 +99,7 @@ func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, se
 	}
 
 	seen.WatchEncoding()
-	out, err := conn.NewStream(attempt.NewContext(ctx, seen), bidiStream, p.method, options...)
+	out, err := conn.NewStream(inflight.WithAttempt(ctx, seen), bidiStream, p.method, options...)
 	if err == nil {
 		err = seen.CheckAllowed()
 	}
@@ -119,7 +117,7 @@ func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, se
 }
 
 // passResponse passes on the response, and returns its trailers and status.
-func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt) (metadata.MD, error) {
+func (p *passthrough) passResponse(out grpc.ClientStream, reader *grpcx.WindowReader, seen *inflight.Attempt) (metadata.MD, error) {
 	in, call := p.source.in, p.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	compression := ""
@@ -162,7 +160,7 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 		// A message that arrived uncompressed in a compressed stream stays so. The backend may have left it uncompressed
 		// to protect a secret.
 		if !f.isPiece() && compression != "" && seen.Uncompressed() {
-			prepared, err := codec.Uncompressed(&f)
+			prepared, err := grpcx.Uncompressed(&f)
 			if err != nil { // possible only with another version of gRPC
 				f.free()
 				return nil, err
@@ -183,7 +181,7 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 
 // endResponse returns the trailers, which are never nil, and the status for a response whose RecvMsg has failed with err.
 // decompressed is the encoding that the node undoes, if any.
-func (p *passthrough) endResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt, decompressed string, err error) (metadata.MD, error) {
+func (p *passthrough) endResponse(out grpc.ClientStream, reader *grpcx.WindowReader, seen *inflight.Attempt, decompressed string, err error) (metadata.MD, error) {
 	// Trailers can overtake a message that gRPC then rejects, so their arrival does not show that err came with them.
 	if reader.InMessage() || !seen.Ended() {
 		if own := p.limits.explainRejection(err, decompressed); own != nil {
@@ -202,7 +200,7 @@ func (p *passthrough) endResponse(out grpc.ClientStream, reader *flowctl.Reader,
 
 // setResponseEncoding chooses the encoding of the response to the caller, given the one in which it arrives. It reports
 // whether the node will decompress the messages.
-func (p *passthrough) setResponseEncoding(reader *flowctl.Reader, arriving string) (decompresses bool) {
+func (p *passthrough) setResponseEncoding(reader *grpcx.WindowReader, arriving string) (decompresses bool) {
 	ctx := p.source.in.Context()
 	if p.limits.application && p.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
 		reader.KeepCompressed()

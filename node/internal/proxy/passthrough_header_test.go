@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -38,16 +37,16 @@ func (h *headerRecorder) SendHeader(metadata.MD) error {
 func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		in := new(headerRecorder)
-		seen := &attempt.Attempt{Backend: true}
+		seen := &inflight.Attempt{Backend: true}
 		seen.WatchEncoding()
 		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
-		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.OutHeader{})
+		inflight.StatsHandler{}.HandleRPC(inflight.WithAttempt(t.Context(), seen), &stats.OutHeader{})
 		go newPassthrough(in, new(inflight.Call), "/test.Service/Method", limits{maxMessage: 1}).passResponse(answeredCall{}, nil, seen)
 		synctest.Wait()
 		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")
 		}
-		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.InHeader{Compression: "gzip"})
+		inflight.StatsHandler{}.HandleRPC(inflight.WithAttempt(t.Context(), seen), &stats.InHeader{Compression: "gzip"})
 		synctest.Wait()
 		if !in.sent {
 			t.Error("the header was not passed on")

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -25,7 +25,7 @@ const (
 // them so that it can replay them on another stream.
 type source struct {
 	in        grpc.ServerStream
-	reader    *flowctl.Reader // of in
+	reader    *grpcx.WindowReader // of in
 	call      *inflight.Call
 	limits    limits
 	keepFirst bool        // the first message is kept even if memory is scarce, unless it arrives in pieces

@@ -21,10 +21,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/node/internal/conn/handoff"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -32,7 +32,7 @@ import (
 type port struct {
 	key      string
 	listener net.Listener // beneath socket
-	socket   *handoff.Socket
+	socket   *sockets.SharedListener
 	address  netip.AddrPort // zero for a Unix socket
 	server   server         // nil until the port is first served, and after it is closed
 	table    *forwardTable
@@ -131,7 +131,7 @@ func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
 }
 
 // localServerOptions returns the options that the gRPC servers for callers on this host share.
-func localServerOptions(budget *flowctl.Budget) []grpc.ServerOption {
+func localServerOptions(budget *grpcx.Budget) []grpc.ServerOption {
 	return append(budget.ServerOptions(window, nil),
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.MaxHeaderListSize(decodeHeaders),
@@ -183,7 +183,7 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 		}
 	}
 	s.usage.note(service, f != nil)
-	if service == provider.HealthService && (f == nil || f.onSplitPort()) {
+	if service == upstream.HealthService && (f == nil || f.onSplitPort()) {
 		return s.health(in, method)
 	}
 	if f != nil {

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -34,7 +34,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if leave == nil { // the gate has reset the connection
 			continue
 		}
-		if !chans.TrySend(l.slots, struct{}{}) {
+		if !base.TrySend(l.slots, struct{}{}) {
 			leave()
 			_ = conn.Close()
 			continue
@@ -51,7 +51,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 type clientConn struct {
 	net.Conn
 	load    *inflight.Conn
-	streams *frames.Streams
+	streams *grpcx.OpenStreams
 	blocks  blockMeter
 	release func()
 }
@@ -59,8 +59,8 @@ type clientConn struct {
 // newClientConn registers a connection with the tracker until it is closed, and calls release then.
 func newClientConn(conn net.Conn, calls *inflight.Tracker, kind inflight.Kind, release func()) *clientConn {
 	c := &clientConn{Conn: conn, load: calls.Open(kind, func() { _ = conn.Close() })}
-	c.streams = frames.NewStreams(maxStreams, c.load.SetStreams)
-	c.blocks = blockMeter{claim: calls.NewHeaderClaim(), scanner: frames.NewScanner(true)}
+	c.streams = grpcx.NewOpenStreams(maxStreams, c.load.SetStreams)
+	c.blocks = blockMeter{claim: calls.NewHeaderClaim(), scanner: grpcx.NewFrameScanner(true)}
 	c.release = sync.OnceFunc(func() {
 		c.blocks.claim.Release()
 		c.load.Closed()

@@ -8,9 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/callstats"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -22,14 +21,14 @@ type portUsage struct {
 	matched atomic.Bool // a call was for one of the forwards
 
 	mu      sync.Mutex
-	unknown string           // the service of the latest call that was not, in printable form
-	refused callstats.Recent // those calls
+	unknown string               // the service of the latest call that was not, in printable form
+	refused inflight.RecentCalls // those calls
 }
 
 // note records a call to a service, and whether the port forwards that service.
 func (u *portUsage) note(service string, forwarded bool) {
 	switch {
-	case u.matched.Load(), service == "", provider.Auxiliary(service):
+	case u.matched.Load(), service == "", upstream.Auxiliary(service):
 	case forwarded:
 		u.matched.Store(true)
 	default:
@@ -63,7 +62,7 @@ func (u *portUsage) reset() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.matched.Store(false)
-	u.unknown, u.refused = "", callstats.Recent{}
+	u.unknown, u.refused = "", inflight.RecentCalls{}
 }
 
 // CheckUsage returns a failed check if the port of a forward from [Forwards.Status] has received only calls to services

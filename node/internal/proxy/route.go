@@ -20,12 +20,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -113,8 +111,8 @@ type RouteStatus struct {
 // NewRoutes returns an empty table.
 func NewRoutes(c RoutesConfig) *Routes {
 	if c.Listeners == nil {
-		c.Listeners = func(context.Context, string) (listening.State, netip.AddrPort) {
-			return listening.Unknown, netip.AddrPort{}
+		c.Listeners = func(context.Context, string) (sockets.Presence, netip.AddrPort) {
+			return sockets.PresenceUnknown, netip.AddrPort{}
 		}
 	}
 
@@ -287,9 +285,9 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return unsent(in, err)
 	}
 
-	call.Watch(inflight.Request, flowctl.Inbound(ctx))
+	call.Watch(inflight.Request, grpcx.InboundReader(ctx))
 	if rt.perMember.Load() {
-		call.MemberAddress = memberaddr.Of(caller.ID)
+		call.MemberAddress = sockets.MemberAddress(caller.ID)
 	}
 	if isTunnel {
 		ended := call.AuditTunnel(ctx)
@@ -331,7 +329,7 @@ func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, call
 	call.Attribute(inflight.ByBackend, false)
 	err := rt.admit(ctx)
 	// The clients of an application can ask its backend about its health, as they could without a route.
-	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == provider.HealthService
+	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == upstream.HealthService
 	if err != nil && !asksHealth {
 		return r.unreachable(rt, in, err)
 	}
@@ -363,7 +361,7 @@ func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, call
 		through.source.readAhead()
 	}
 
-	seen := &attempt.Attempt{Backend: true}
+	seen := &inflight.Attempt{Backend: true}
 	trailer, err := through.run(ctx, conn, seen, inflight.Compression(ctx))
 	endedBy := inflight.ByBackend
 	if seen.HitOwnLimit(err) {

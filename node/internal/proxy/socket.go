@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
@@ -85,7 +85,7 @@ func newSocket(conn net.Conn) *socket {
 }
 
 // leave records that the client has closed both directions.
-func (s *socket) leave() { chans.TrySend(s.left, struct{}{}) }
+func (s *socket) leave() { base.TrySend(s.left, struct{}{}) }
 
 // underlying returns the connection beneath a wrapper that hides its optional methods.
 func (s *socket) underlying() net.Conn {
@@ -109,7 +109,7 @@ func (s *socket) linger(seconds int) {
 
 // limitBuffers keeps the kernel's buffers as small as the initial window of a stream if memory is scarce.
 // They can otherwise grow to several MiB each, which count toward the limit of a container.
-func (s *socket) limitBuffers(budget *flowctl.Budget) {
+func (s *socket) limitBuffers(budget *grpcx.Budget) {
 	size := int(budget.Initial(window))
 	if tcp, ok := s.underlying().(*net.TCPConn); ok && size < window {
 		_, _ = tcp.SetReadBuffer(size), tcp.SetWriteBuffer(size) // they fail only if the connection is gone
@@ -119,7 +119,7 @@ func (s *socket) limitBuffers(budget *flowctl.Budget) {
 func (s *socket) close() {
 	_ = s.conn.Close()
 	s.spool.release()
-	s.settle(handover.Reset)
+	s.settle(sockets.Reset)
 }
 
 // read returns the next bytes in a buffer from the pool.

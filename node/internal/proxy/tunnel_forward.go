@@ -15,12 +15,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -71,7 +69,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 		for _, f := range *s.table.Load() { // a TCP port has exactly one forward
 			if err != nil {
 				f.logFailure(err)
-				chans.Sleep(s.ctx, acceptPause)
+				base.Sleep(s.ctx, acceptPause)
 			} else {
 				s.start(f, newSocket(conn))
 			}
@@ -199,7 +197,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 		if again, err = f.connectOnce(ctx, s, conn, seen); !errors.Is(err, errStuck) {
 			return again, err
 		}
-		chans.Sleep(ctx, stuckPause) // until the balancer has let go of the old connection
+		base.Sleep(ctx, stuckPause) // until the balancer has let go of the old connection
 	}
 }
 
@@ -236,7 +234,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 			s.connected(seen)
 		}
 	}
-	s.settle(handover.Continued)
+	s.settle(sockets.Continued)
 	s.call.SetInherited(s.inherited != nil)
 	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
 }
@@ -274,9 +272,9 @@ func (f *forward) openStream(
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Pause, s.token)
 	}
 
-	responses, readerOption := flowctl.Outbound()
+	responses, readerOption := grpcx.OutboundReader()
 	s.call.Watch(inflight.Response, responses)
-	out, err = conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
+	out, err = conn.NewStream(inflight.WithAttempt(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
 		err = cmp.Or(seen.CheckAllowed(), seen.Verify(out))
 	}
@@ -321,7 +319,7 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 	if s.pausable {
 		defer s.onPause(s.pauseSignals(out), func() {
 			s.interruptRead()
-			chans.TrySend(pausing, struct{}{})
+			base.TrySend(pausing, struct{}{})
 		})()
 	}
 
@@ -401,7 +399,7 @@ func endStatus(err error, clientGone bool) error {
 		return nil
 	case clientGone:
 		return status.Error(codes.Canceled, "the client closed the connection")
-	case libtext.StreamReset(err): // see responseStream.reset
+	case base.StreamReset(err): // see responseStream.reset
 		return status.Error(codes.Aborted, "the connection was reset")
 	}
 	return err

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // A tunnel outlives the restart of either node by pausing:
@@ -42,7 +42,7 @@ type pauseState struct {
 	token    string // empty unless this end can pause
 	pausable bool   // both ends of the present stream can
 
-	inherited func(handover.Outcome) // see settle; nil unless the socket is from the previous program
+	inherited func(sockets.Outcome) // see settle; nil unless the socket is from the previous program
 
 	spooling atomic.Bool
 	spool    spool     // owned by the goroutine that receives
@@ -93,7 +93,7 @@ func (s *socket) unpause() {
 }
 
 // settle lets g2g restart know whether an inherited socket has found its tunnel again. Only its first call counts.
-func (s *socket) settle(outcome handover.Outcome) {
+func (s *socket) settle(outcome sockets.Outcome) {
 	if s.inherited != nil {
 		s.inherited(outcome)
 	}
@@ -192,7 +192,7 @@ func (s *socket) finishSpool() error {
 
 // canHandOver reports whether the socket can outlive this node's program. A pipe cannot.
 func (s *socket) canHandOver() bool {
-	_, ok := s.underlying().(handover.Socket)
+	_, ok := s.underlying().(sockets.Inheritable)
 	return ok
 }
 
@@ -222,7 +222,7 @@ type spilledEnd struct {
 }
 
 // handOver keeps the socket for the next program. Its data is a line with end, followed by the spool's bytes in memory.
-func (s *socket) handOver(set *handover.Set, name string, end pausedEnd) error {
+func (s *socket) handOver(set *sockets.Handover, name string, end pausedEnd) error {
 	s.spool.mu.Lock()
 	defer s.spool.mu.Unlock()
 
@@ -238,12 +238,12 @@ func (s *socket) handOver(set *handover.Set, name string, end pausedEnd) error {
 	if err := set.KeepConn(name, s.underlying(), slices.Concat(line, []byte("\n"), s.spool.tail), file); err != nil {
 		return err
 	}
-	s.settle(handover.PassedOn)
+	s.settle(sockets.PassedOn)
 	return nil
 }
 
 // inheritSocket undoes handOver. It reports false if the data is malformed. The caller must close the socket, even then.
-func inheritSocket(in handover.Inherited, dir *SpoolDir) (s *socket, end pausedEnd, ok bool) {
+func inheritSocket(in sockets.Inherited, dir *SpoolDir) (s *socket, end pausedEnd, ok bool) {
 	line, tail, _ := bytes.Cut(in.Data, []byte("\n"))
 	err := json.Unmarshal(line, &end)
 	s = newSocket(in.Conn)

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -100,7 +100,7 @@ func (f *forward) continueTunnel(ctx context.Context, s *socket) error {
 		if time.Until(s.dialDeadline) <= delay {
 			return status.Errorf(codes.Unavailable, "cannot continue the paused connection within %s: %s", inflight.PauseLimit, reasonOf(err))
 		}
-		if !chans.Sleep(ctx, delay) {
+		if !base.Sleep(ctx, delay) {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}
@@ -111,7 +111,7 @@ func (f *forward) continueTunnel(ctx context.Context, s *socket) error {
 func (s *socket) deliverRest(ctx context.Context) {
 	defer context.AfterFunc(ctx, s.close)()
 	s.unpause()
-	s.settle(handover.Continued)
+	s.settle(sockets.Continued)
 	if s.restarting != nil {
 		defer s.onPause([]context.Context{s.restarting}, nil)()
 	}
@@ -181,14 +181,14 @@ func (f *forward) narrowTo(ctx context.Context, up *upstream.Upstream, provider 
 }
 
 // handOverClient keeps the socket of a tunnel that has ended paused for the next program.
-func (s *socket) handOverClient(set *handover.Set, end pausedEnd) error {
+func (s *socket) handOverClient(set *sockets.Handover, end pausedEnd) error {
 	if !s.provider.IsZero() {
 		end.Provider = s.provider.String()
 	}
 	end.ByMember = s.byMember
 	end.Ended = s.ended
 	end.Client = addrPortOf(s.conn.RemoteAddr()).String()
-	return s.handOver(set, handover.Client, end)
+	return s.handOver(set, sockets.KindClient, end)
 }
 
 // HandOverPorts keeps the ports of the forwards for the next program. Their servers accept no more connections.
@@ -207,7 +207,7 @@ func (f *Forwards) HandOverPorts() {
 // InheritClients continues the tunnels that the previous program has handed over, if their forwards are unchanged. It must
 // not run concurrently with a change of the forwards.
 func (f *Forwards) InheritClients() {
-	f.config.Handover.TakeConns(handover.Client, func(in handover.Inherited) bool {
+	f.config.Handover.TakeConns(sockets.KindClient, func(in sockets.Inherited) bool {
 		client, end, ok := inheritSocket(in, f.config.Spools)
 		if !ok || !f.continueClient(client, end) {
 			client.close()

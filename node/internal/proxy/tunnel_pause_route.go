@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -146,12 +146,12 @@ func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call
 
 	parked.end(nil)
 	parked.socket.unpause()
-	parked.socket.settle(handover.Continued)
+	parked.socket.settle(sockets.Continued)
 	return parked.socket, nil
 }
 
 // HandOverBackends keeps the provider's ends of the paused tunnels for the next program.
-func (r *Routes) HandOverBackends(set *handover.Set) {
+func (r *Routes) HandOverBackends(set *sockets.Handover) {
 	r.paused.mu.Lock()
 	all := maps.Clone(r.paused.parked)
 	r.paused.mu.Unlock()
@@ -161,7 +161,7 @@ func (r *Routes) HandOverBackends(set *handover.Set) {
 			continue
 		}
 		end := pausedEnd{Service: key.service, Address: key.address, Caller: parked.caller.Chain.Bytes()}
-		err := parked.socket.handOver(set, handover.Backend, end)
+		err := parked.socket.handOver(set, sockets.KindBackend, end)
 		parked.end(err)
 		if err != nil {
 			parked.socket.close()
@@ -170,8 +170,8 @@ func (r *Routes) HandOverBackends(set *handover.Set) {
 }
 
 // InheritBackends parks the sockets that the previous program has handed over, if their routes are unchanged.
-func (r *Routes) InheritBackends(set *handover.Set, genesis pki.Genesis) {
-	set.TakeConns(handover.Backend, func(in handover.Inherited) bool {
+func (r *Routes) InheritBackends(set *sockets.Handover, genesis pki.Genesis) {
+	set.TakeConns(sockets.KindBackend, func(in sockets.Inherited) bool {
 		s, end, ok := inheritSocket(in, r.config.Spools)
 		if !ok || !r.parkInherited(s, end, genesis) {
 			s.close()

@@ -19,9 +19,9 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -71,19 +71,19 @@ func newRestartableWith(t *testing.T, memory int64) *restartable {
 	t.Cleanup(r.server.Stop)
 	r.peer = dialPeer(t, first, l.Addr().String())
 
-	r.startProvider(new(handover.Set))
-	r.startCaller(new(handover.Set))
+	r.startProvider(new(sockets.Handover))
+	r.startCaller(new(sockets.Handover))
 	return r
 }
 
 func (r *restartable) newTracker() *inflight.Tracker {
-	calls := inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(r.memory)})
+	calls := inflight.NewTracker(inflight.Config{Budget: grpcx.NewBudget(r.memory)})
 	r.trackers = append(r.trackers, calls)
 	return calls
 }
 
 // startProvider and startCaller return how many inherited connections they have dropped.
-func (r *restartable) startProvider(inherited *handover.Set) int {
+func (r *restartable) startProvider(inherited *sockets.Handover) int {
 	r.calls = r.newTracker()
 	routes := NewRoutes(RoutesConfig{
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -100,7 +100,7 @@ func (r *restartable) startProvider(inherited *handover.Set) int {
 	return inherited.Outcomes().Reset
 }
 
-func (r *restartable) startCaller(inherited *handover.Set) int {
+func (r *restartable) startCaller(inherited *sockets.Handover) int {
 	r.load.Store(r.calls.Open(inflight.Member, func() {}))
 	r.forwards = NewForwards(ForwardsConfig{
 		Listen: func(network, address string) (net.Listener, error) {
@@ -119,11 +119,11 @@ func (r *restartable) startCaller(inherited *handover.Set) int {
 }
 
 // stopProvider and stopCaller pause the tunnels, and return what the next program inherits.
-func (r *restartable) stopProvider() *handover.Set {
+func (r *restartable) stopProvider() *sockets.Handover {
 	r.Helper()
 	r.calls.Pause(inflight.Server)
 	r.awaitIdle()
-	kept := new(handover.Set)
+	kept := new(sockets.Handover)
 	r.routes.Load().HandOverBackends(kept)
 	if reset := kept.Unkept(); reset > 0 {
 		r.Errorf("the provider has reset %d tunnels, want none", reset)
@@ -131,7 +131,7 @@ func (r *restartable) stopProvider() *handover.Set {
 	return r.inherit(kept)
 }
 
-func (r *restartable) stopCaller() *handover.Set {
+func (r *restartable) stopCaller() *sockets.Handover {
 	r.forwards.HandOverPorts()
 	r.load.Load().CallerRestarts()
 	r.forwards.config.Calls.Pause(inflight.Client)
@@ -140,11 +140,11 @@ func (r *restartable) stopCaller() *handover.Set {
 	return r.inherit(r.forwards.config.Handover)
 }
 
-func (r *restartable) inherit(kept *handover.Set) *handover.Set {
-	next := new(handover.Set)
+func (r *restartable) inherit(kept *sockets.Handover) *sockets.Handover {
+	next := new(sockets.Handover)
 	inMemory := 0
 	for _, item := range kept.TakeKept() {
-		if item.Name == handover.Listener {
+		if item.Name == sockets.KindListener {
 			next.InheritListener(string(item.Data), testutil.Must(net.FileListener(item.File)))
 			_ = item.File.Close()
 			continue
@@ -308,7 +308,7 @@ func restartUnderFlows(t *testing.T, r *restartable) {
 		wantNoFailures(t, calls, codes.Canceled) // a caller that restarts abandons its attempts to continue
 		wantNothingKept(t, calls)
 	}
-	if !r.spooled[handover.Client] || !r.spooled[handover.Backend] {
+	if !r.spooled[sockets.KindClient] || !r.spooled[sockets.KindBackend] {
 		t.Errorf("got spools at %v, want some at both ends", r.spooled)
 	}
 }
@@ -317,8 +317,8 @@ func restartUnderFlows(t *testing.T, r *restartable) {
 func TestConnectionThatIsPassedOnIsNotReset(t *testing.T) {
 	r := newRestartable(t)
 	client, server := r.openFully()
-	want := handover.Outcomes{Paused: 1}
-	check := func(whose string, inherited *handover.Set) {
+	want := sockets.Outcomes{Paused: 1}
+	check := func(whose string, inherited *sockets.Handover) {
 		if got := inherited.Outcomes(); got != want || inherited.Unsettled() != 0 {
 			t.Errorf("%s: got %+v with %d unsettled, want %+v with none", whose, got, inherited.Unsettled(), want)
 		}
@@ -347,15 +347,15 @@ func TestSpilledSocketContinuesOnlyWithItsFile(t *testing.T) {
 	s.token = testToken
 	s.spool.tail = []byte("unwritten")
 	s.spool.spill(dir)
-	var set handover.Set
-	testutil.NoError(t, s.handOver(&set, handover.Client, pausedEnd{}))
+	var set sockets.Handover
+	testutil.NoError(t, s.handOver(&set, sockets.KindClient, pausedEnd{}))
 	items := set.TakeKept()
-	defer handover.Close(items)
+	defer sockets.CloseItems(items)
 
-	if _, end, ok := inheritSocket(handover.Inherited{Data: items[0].Data}, dir); ok || end.Token != "" {
+	if _, end, ok := inheritSocket(sockets.Inherited{Data: items[0].Data}, dir); ok || end.Token != "" {
 		t.Errorf("without the file: got ok = %t and the token %q, want neither", ok, end.Token)
 	}
-	next, _, ok := inheritSocket(handover.Inherited{Data: items[0].Data, Spool: items[1].File}, dir)
+	next, _, ok := inheritSocket(sockets.Inherited{Data: items[0].Data, Spool: items[1].File}, dir)
 	if got, err := next.spool.peek(make([]byte, 100)); !ok || string(got) != "unwritten" {
 		t.Errorf("with the file: got ok = %t, %q and %v; want what was handed over", ok, got, err)
 	}
@@ -390,7 +390,7 @@ func TestChangedForwardResetsItsPausedTunnels(t *testing.T) {
 			r := newRestartable(t)
 			r.forward.Address = r.address // the key of a port 0 includes the service
 			inherited := r.stopCaller()
-			inherited.InheritListener(r.address, inherited.TakeListener(handover.Key("127.0.0.1:0", "db")))
+			inherited.InheritListener(r.address, inherited.TakeListener(sockets.ListenerKey("127.0.0.1:0", "db")))
 			r.startCaller(inherited)
 
 			client, _ := r.openFully()
@@ -408,17 +408,17 @@ func TestSocketIsHandedOverWithItsSpool(t *testing.T) {
 	s := newSocket(testutil.Must(net.Dial("tcp", l.Addr().String())))
 	s.token = testToken
 	s.spool.tail = []byte("\nseveral\nlines\n")
-	var set handover.Set
-	testutil.NoError(t, s.handOver(&set, handover.Client, pausedEnd{Service: "db", Address: "unix:a\nb"}))
+	var set sockets.Handover
+	testutil.NoError(t, s.handOver(&set, sockets.KindClient, pausedEnd{Service: "db", Address: "unix:a\nb"}))
 	item := set.TakeKept()[0]
 	defer item.File.Close()
 
-	next, end, ok := inheritSocket(handover.Inherited{Data: item.Data}, nil)
+	next, end, ok := inheritSocket(sockets.Inherited{Data: item.Data}, nil)
 	if !ok || next.token != s.token || !bytes.Equal(next.spool.tail, s.spool.tail) || end.Service != "db" || end.Address != "unix:a\nb" {
 		t.Errorf("got %+v, the spool %q and ok = %t; want what was handed over", end, next.spool.tail, ok)
 	}
 	for _, malformed := range []string{"", "{\n", `{"token":"short"}` + "\n"} {
-		if _, _, ok := inheritSocket(handover.Inherited{Data: []byte(malformed)}, nil); ok {
+		if _, _, ok := inheritSocket(sockets.Inherited{Data: []byte(malformed)}, nil); ok {
 			t.Errorf("%q was accepted", malformed)
 		}
 	}

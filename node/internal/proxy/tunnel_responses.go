@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 )
 
 // resetSize is at least the limit on headers that any node announces for application calls.
@@ -19,11 +19,11 @@ const resetSize = 32 << 10
 // reset.
 type responseStream struct {
 	grpc.ServerStream
-	queued *codec.QueueMark
+	queued *grpcx.QueueMark
 }
 
 func newResponseStream(in grpc.ServerStream) *responseStream {
-	return &responseStream{ServerStream: in, queued: codec.NewQueueMark()}
+	return &responseStream{ServerStream: in, queued: grpcx.NewQueueMark()}
 }
 
 // SendMsg sends a frame, which the caller must still free.

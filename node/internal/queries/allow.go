@@ -14,24 +14,20 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/audit"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Handle registers the handler for queries with the given name, from the members that list allows.
 func (q *Queries) Handle(name string, list config.AllowList, h engine.Handler) error {
-	if err := membership.CheckList(list); err != nil {
+	if err := core.CheckList(list); err != nil {
 		return fmt.Errorf("handler for query %q: %w", name, err)
 	}
 	if q.Life.Stopped.Reached() {
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	}
 
 	_, everyone := list.IDs()
@@ -52,7 +48,7 @@ func (q *Queries) Handle(name string, list config.AllowList, h engine.Handler) e
 func (q *Queries) SetHandlers(lists map[string]config.AllowList, h engine.Handler) error {
 	handlers := map[string]engine.Handler{}
 	for name, list := range lists {
-		if err := membership.CheckList(list); err != nil {
+		if err := core.CheckList(list); err != nil {
 			return fmt.Errorf("handler for query %q: %w", name, err)
 		}
 		handlers[name] = q.guarded(name, h, func(ctx context.Context) error { return q.Authorize(ctx, list) })
@@ -111,7 +107,7 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 	case sender.signed == nil:
 		return engine.ErrUnsigned
 	case sender.chain == nil: // verify drops the chain if the time of the signature is out of range
-		return replay.ErrExpired
+		return engine.ErrExpired
 	}
 	trigger := "query " + fanout.NameFrom(ctx)
 	if err := q.AuthorizeSender(ctx, sender.chain, list, trigger); err != nil { // before accept writes to disk
@@ -140,11 +136,11 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 	}
 
 	if q.Self.CatchingUp() {
-		ctx, cancel := lifecycle.WithinHalf(ctx)
+		ctx, cancel := core.WithinHalf(ctx)
 		defer cancel()
 		// Find out whether the decision depends on roles, because only then are the grants needed too.
 		verdict := allow.Of(list).Check(allow.Member{ID: chain.Subject().ID(), Unsynchronized: true})
-		if err := q.Self.AwaitRecords(ctx, errors.Is(verdict, allow.ErrUnsynchronized)); errors.Is(err, nodeerr.ErrStopped) {
+		if err := q.Self.AwaitRecords(ctx, errors.Is(verdict, allow.ErrUnsynchronized)); errors.Is(err, core.ErrStopped) {
 			return err
 		} else if err != nil {
 			return allow.ErrUnsynchronized
@@ -166,11 +162,11 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 func (q *Queries) reportDenial(peer pki.ID, detail string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if time.Since(q.deniedAt) >= eventlog.Spacing {
+	if time.Since(q.deniedAt) >= core.EventSpacing {
 		q.denials, q.deniedAt = nil, time.Now()
 	}
 	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
-	if len(q.denials) >= eventlog.Burst || slices.Contains(q.denials, detail) {
+	if len(q.denials) >= core.EventBurst || slices.Contains(q.denials, detail) {
 		q.Events.AuditDenial(event)
 		return
 	}

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
@@ -49,7 +49,7 @@ func (q *Queries) candidates(ctx context.Context, text string) (found []candidat
 }
 
 // newCandidate describes the member with the admission record r.
-func (q *Queries) newCandidate(now time.Time, r admissions.Record) candidate {
+func (q *Queries) newCandidate(now time.Time, r records.Admission) candidate {
 	id := r.Chain.Subject().ID()
 	m := naming.Member{ID: id.String(), Name: r.Name, Former: r.Former, Seen: r.Seen}
 
@@ -93,14 +93,14 @@ func (c *candidate) locate(now time.Time, m *gossip.Machine) {
 	}
 }
 
-// pick returns the one candidate that text refers to. It returns [nodeerr.ErrNoPeer] if that member is not in the view.
+// pick returns the one candidate that text refers to. It returns [core.ErrNoPeer] if that member is not in the view.
 func pick(candidates []candidate, text string) (candidate, error) {
 	found := naming.Match(candidates, func(c candidate) naming.Member { return c.Member }, text, naming.Connect)
 	switch {
 	case len(found) > 1:
-		return candidate{}, fmt.Errorf("%w: %s; use an ID, or evict a machine that was replaced", nodeerr.ErrAmbiguous, list(found, text))
+		return candidate{}, fmt.Errorf("%w: %s; use an ID, or evict a machine that was replaced", core.ErrAmbiguous, list(found, text))
 	case len(found) == 0 || found[0].record == nil || !found[0].Is(text):
-		return candidate{}, nodeerr.ErrNoPeer
+		return candidate{}, core.ErrNoPeer
 	}
 	return found[0], nil
 }

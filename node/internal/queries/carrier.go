@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -45,7 +45,7 @@ func (q *Queries) Ask(ctx context.Context, to pki.ID, r engine.Request, accepted
 	}
 	peer, ok := s.Get(to)
 	if !ok {
-		return engine.Response{}, nodeerr.ErrNoPeer // it has left the view since the query began
+		return engine.Response{}, core.ErrNoPeer // it has left the view since the query began
 	}
 	response, err := m.Pool.Query(ctx, to, peer.Paths(), r, accepted)
 	if why, rejected := transport.Rejected(err); rejected {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -26,24 +26,24 @@ const (
 )
 
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
-func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
+func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (core.Forgotten, error) {
 	query := fanout.Query{Name: engine.Forget, Budget: forgetBudget}
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}
 	r, err := q.run(ctx, query, q.Engine.Query) // dead members are no error here
 	if err != nil && len(r.Answers) == 0 {      // otherwise, the result says what is missing
-		return report.Forgotten{}, err
+		return core.Forgotten{}, err
 	}
 
-	result := report.Forgotten{Coverage: r.Coverage}
+	result := core.Forgotten{Coverage: r.Coverage}
 	for _, a := range r.Answers {
 		switch {
 		case a.Error != "":
-			result.Failed = append(result.Failed, report.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			result.Failed = append(result.Failed, core.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
 			continue
 		case len(a.Body) == 0:
-			result.Failed = append(result.Failed, report.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			result.Failed = append(result.Failed, core.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
 			continue
 		case a.Body[0]&forgotFlag != 0:
 			result.Forgot++
@@ -54,7 +54,7 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten,
 	}
 
 	for _, m := range r.Missed {
-		result.Failed = append(result.Failed, report.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+		result.Failed = append(result.Failed, core.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
 	}
 	return result, nil
 }
@@ -62,8 +62,8 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten,
 // answerForget forgets the peers in the payload of a forget query, and returns one byte of flags.
 func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
 	const size = len(pki.ID{})
-	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > report.MaxForget*size {
-		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", report.MaxForget)
+	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > core.MaxForget*size {
+		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", core.MaxForget)
 	}
 
 	var sender pki.ID // zero if unknown

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
-	"github.com/g2g-net/g2g/node/spelling"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -50,11 +49,11 @@ func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*vi
 	case errors.Is(err, lookup.ErrNotFound), errors.Is(err, lookup.ErrInconclusive) && snapshot.Whole:
 		return nil, nil
 	case errors.Is(err, lookup.ErrInconclusive):
-		return nil, fmt.Errorf("%w found, but %w", nodeerr.ErrNoPeer, err)
+		return nil, fmt.Errorf("%w found, but %w", core.ErrNoPeer, err)
 	case errors.Is(err, lookup.ErrUnresponsive):
-		return nil, nodeerr.Also(err, nodeerr.ErrUnreachable)
+		return nil, core.Also(err, core.ErrUnreachable)
 	case errors.Is(err, lookup.ErrBusy):
-		return nil, nodeerr.Also(err, nodeerr.ErrBusy)
+		return nil, core.Also(err, core.ErrBusy)
 	}
 	return found, err
 }
@@ -96,9 +95,9 @@ func (q *Queries) Find(ctx context.Context, peer string, service pki.Selector) e
 		_, err := q.lookUp(ctx, l, len(q.Self.Serving(service.String())) > 0)
 		return err
 	}
-	_, err := q.resolve(ctx, spelling.FoldName(peer))
-	ruledOut := errors.Is(err, nodeerr.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive)
-	if errors.Is(err, nodeerr.ErrAmbiguous) || ruledOut {
+	_, err := q.resolve(ctx, naming.FoldName(peer))
+	ruledOut := errors.Is(err, core.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive)
+	if errors.Is(err, core.ErrAmbiguous) || ruledOut {
 		return nil
 	}
 	return err
@@ -146,7 +145,7 @@ func (q *Queries) Survey(ctx context.Context) (survey lookup.Survey, err error) 
 // Admissions collects admission records from the whole network, within half of the context's time.
 // A failure is reported in the result's Gap, because the local records may be enough.
 func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64) lookup.Admissions {
-	ctx, cancel := lifecycle.WithinHalf(ctx)
+	ctx, cancel := core.WithinHalf(ctx)
 	defer cancel()
 	return q.admissions(ctx, wire.Lookup{Peer: peer, Subjects: subjects})
 }

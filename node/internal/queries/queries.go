@@ -1,9 +1,8 @@
-// Package queries sends and answers a node's queries. It identifies and authorizes their senders,
-// finds the members that package naming chooses among, looks up members beyond the view, and implements
-// "g2g forget".
+// Package queries is the subsystem that asks other members and answers them. It identifies and authorizes the senders of
+// queries, finds the members that package naming chooses among, and implements "g2g forget". An [Inspection] examines
+// this node for g2g doctor --all, and serves and makes the read-only admin calls of --on.
 //
 // It must not route queries, which package engine does, or run searches, which package lookup does.
-// It must not import another subsystem.
 package queries
 
 import (
@@ -20,18 +19,12 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/query/overlay"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/store"
@@ -42,10 +35,10 @@ import (
 type Config struct {
 	Dir      *store.Dir
 	Started  time.Time // when the node was opened
-	Loop     *driver.Loop
-	Life     *lifecycle.Life
-	Self     *membership.Self
-	Events   *eventlog.Log
+	Loop     *core.Loop
+	Life     *core.Life
+	Self     *core.Self
+	Events   *core.EventLog
 	Log      *slog.Logger
 	Settings func() *config.Config
 	Tags     engine.Tagged
@@ -62,12 +55,12 @@ type Config struct {
 type Queries struct {
 	Config
 	Engine *engine.Engine
-	Cache  *overlay.Cache
+	Cache  *lookup.ViewCache
 
 	finder     *lookup.Finder
 	relocating chan struct{} // one value per background lookup of a dialed peer
 	restricted sync.Map      // the names whose handlers need a signature
-	guard      func() *replay.Guard
+	guard      func() *engine.ReplayGuard
 
 	mu          sync.Mutex
 	replaceable []string // the names that were last passed to SetHandlers
@@ -82,18 +75,18 @@ func New(cfg Config) (*Queries, error) {
 		return nil, err
 	}
 	q := &Queries{
-		Config: cfg, Cache: overlay.NewCache(cfg.Self.DoWithOrder), relocating: make(chan struct{}, maxRelocating),
+		Config: cfg, Cache: lookup.NewViewCache(cfg.Self.DoWithOrder), relocating: make(chan struct{}, maxRelocating),
 	}
 	q.guard = sync.OnceValue(q.loadGuard)
 	directory := lookup.NewDirectory(q.Cache, func(e pki.Envelope) (*view.Contact, error) {
 		return q.Self.Member().Gate.Contact(time.Now(), wire.Envelope(e))
-	}, func(body []byte, known admissions.Record) (wire.Admission, error) {
+	}, func(body []byte, known records.Admission) (wire.Admission, error) {
 		return q.Self.Member().Gate.Admission(body, known)
 	})
 	directory.RolesOf = q.Self.RolesOf
 	directory.Examine = q.Examine
 	directory.Announced = q.announced
-	directory.Rivals = memberaddr.Rivals
+	directory.Rivals = sockets.AddressRivals
 	directory.Restored = !q.Dir.RestoredAt().IsZero()
 	q.Engine = engine.New(engine.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
@@ -104,7 +97,7 @@ func New(cfg Config) (*Queries, error) {
 }
 
 // Hooks discards the cached peers as soon as they are outdated.
-func (q *Queries) Hooks() driver.Hooks { return driver.Hooks{Observe: q.Cache.Observe} }
+func (q *Queries) Hooks() core.Hooks { return core.Hooks{Observe: q.Cache.Observe} }
 
 // Query runs a query, and fails if its result is incomplete.
 func (q *Queries) Query(ctx context.Context, query fanout.Query) (fanout.Result, error) {
@@ -125,7 +118,7 @@ func (q *Queries) run(
 		budget = 0 // invalid, so do not wait
 	}
 	err = q.asMember(ctx, budget*3/4, func(ctx context.Context) (reached int, missed []fanout.Member, err error) {
-		if waited := time.Since(began); waited >= membership.PeerPoll && budget > 0 {
+		if waited := time.Since(began); waited >= core.PeerPoll && budget > 0 {
 			query.Budget = max(budget-waited, budget/4)
 		}
 		r, err = send(ctx, query)
@@ -157,14 +150,14 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 		return err
 	}
 	if s.Evicted != "" {
-		return nodeerr.NotMember(s.Evicted)
+		return core.NotMember(s.Evicted)
 	}
 
 	var rejection atomic.Pointer[string]
 	reached, missed, err := send(context.WithValue(ctx, rejectionKey{}, &rejection))
 	// A peer's rejection counts only if the query reached no member besides this node.
 	if why := rejection.Load(); why != nil && reached <= 1 {
-		return nodeerr.NotMember(*why)
+		return core.NotMember(*why)
 	}
 
 	if len(missed) > 0 {
@@ -177,16 +170,16 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 
 	switch {
 	case errors.Is(err, fanout.ErrQuery):
-		return nodeerr.Also(err, nodeerr.ErrInvalid)
+		return core.Also(err, core.ErrInvalid)
 	case errors.Is(err, fanout.ErrBusy):
-		return nodeerr.Also(err, nodeerr.ErrBusy)
+		return core.Also(err, core.ErrBusy)
 	}
 	return err
 }
 
 // awaitPeer returns the node's peers. If the node has just started and has not connected to the
 // network yet, awaitPeer first waits for that, at most for patience.
-func (q *Queries) awaitPeer(ctx context.Context, patience time.Duration) (*overlay.Snapshot, error) {
+func (q *Queries) awaitPeer(ctx context.Context, patience time.Duration) (*lookup.ViewSnapshot, error) {
 	if _, err := q.Self.Require(); err != nil {
 		return nil, err
 	}
@@ -195,12 +188,12 @@ func (q *Queries) awaitPeer(ctx context.Context, patience time.Duration) (*overl
 		if err != nil || !s.Isolated || s.Evicted != "" {
 			return s, err
 		}
-		outOfPatience := time.Since(began)+membership.PeerPoll > patience
+		outOfPatience := time.Since(began)+core.PeerPoll > patience
 		if outOfPatience || q.Life.Settled.Reached() {
 			return s, err
 		}
 		select {
-		case <-time.After(membership.PeerPoll):
+		case <-time.After(core.PeerPoll):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

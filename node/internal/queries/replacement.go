@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/naming"
@@ -34,7 +34,7 @@ func (q *Queries) afterReplacement(ctx context.Context, name string, known []can
 	for {
 		pods := lists.Filter(known, isRunningPod)
 		inDoubt := len(pods) > 1 && slices.ContainsFunc(pods, func(c candidate) bool { return !q.answersPing(ctx, c.id) })
-		if !inDoubt || !chans.Sleep(ctx, replacementPoll) {
+		if !inDoubt || !base.Sleep(ctx, replacementPoll) {
 			return known
 		}
 

@@ -7,24 +7,22 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/node/naming"
-	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // ResolveServer returns the server-mode member with the given name, ID or ID prefix, or this node. In a network larger
 // than the view, it checks that the member responds and otherwise looks for another match.
 func (q *Queries) ResolveServer(ctx context.Context, text string) (pki.ID, error) {
-	text = spelling.FoldName(text)
+	text = naming.FoldName(text)
 	q.awaitNamesakes(ctx, text)
 
 	c, err := q.resolve(ctx, text)
 	if err == nil && c.id != q.Self.ID() && c.record.Mode != pki.Server {
-		err = fmt.Errorf("%w: %s-mode members do not accept connections", nodeerr.ErrNoPort, c.record.Mode)
+		err = fmt.Errorf("%w: %s-mode members do not accept connections", core.ErrNoPort, c.record.Mode)
 	}
 	return c.id, err
 }
@@ -48,14 +46,14 @@ func (q *Queries) awaitNamesakes(ctx context.Context, name string) {
 
 	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
 	defer cancel()
-	_ = q.Self.Await(ctx, membership.PeerPoll, func(_ time.Time, m *gossip.Machine) bool { return m.Converged() })
+	_ = q.Self.Await(ctx, core.PeerPoll, func(_ time.Time, m *gossip.Machine) bool { return m.Converged() })
 }
 
-// resolve is like ResolveServer, for a member in any mode. The text must have passed [spelling.FoldName].
+// resolve is like ResolveServer, for a member in any mode. The text must have passed [naming.FoldName].
 func (q *Queries) resolve(ctx context.Context, text string) (candidate, error) {
 	c, err := q.find(ctx, text)
-	inView := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
-	failed := !inView && !errors.Is(err, nodeerr.ErrNoPeer)
+	inView := err == nil || errors.Is(err, core.ErrAmbiguous)
+	failed := !inView && !errors.Is(err, core.ErrNoPeer)
 	if text == "" || failed {
 		return c, err
 	}
@@ -82,7 +80,7 @@ func (q *Queries) find(ctx context.Context, text string) (candidate, error) {
 	}
 	c, err := pick(q.afterReplacement(ctx, text, known), text)
 	if err == nil && !c.listed {
-		return candidate{}, nodeerr.ErrNoPeer
+		return candidate{}, core.ErrNoPeer
 	}
 	return c, err
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
@@ -55,12 +55,12 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(pk
 
 	chosen, err := pick(matches, text)
 	switch {
-	case errors.Is(err, nodeerr.ErrAmbiguous):
+	case errors.Is(err, core.ErrAmbiguous):
 		return nil, err
 	case callable(chosen):
 		return chosen.record, nil
 	case len(others) > 0:
 		return others[0].record, nil
 	}
-	return nil, nodeerr.ErrNoPeer
+	return nil, core.ErrNoPeer
 }

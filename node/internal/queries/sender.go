@@ -8,13 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
-	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -50,12 +47,12 @@ func SenderRoles(ctx context.Context) pki.Roles {
 func (q *Queries) CheckSender(ctx context.Context) error { return q.Self.CheckSender(SenderFrom(ctx)) }
 
 // loadGuard restores the replay protection.
-func (q *Queries) loadGuard() *replay.Guard {
+func (q *Queries) loadGuard() *engine.ReplayGuard {
 	marks, err := q.Dir.ResumeQueryMarks(q.Started)
 	if err != nil {
 		q.Log.Warn("failed to load the record of signed queries", "error", err)
 	}
-	return replay.New(marks, q.Dir.SaveQueryMarks)
+	return engine.NewReplayGuard(marks, q.Dir.SaveQueryMarks)
 }
 
 // Sign implements [engine.Authenticator].
@@ -103,12 +100,12 @@ func (q *Queries) verify(ctx context.Context, d engine.Delivery) (querySender, e
 	}
 
 	// An evicted ID that has joined again is a member. Whether to refuse it is decided for each handler.
-	if err := q.Self.CheckSender(&chain); err != nil && !errors.Is(err, nodeerr.ErrEvictedID) {
+	if err := q.Self.CheckSender(&chain); err != nil && !errors.Is(err, core.ErrEvictedID) {
 		return querySender{}, err
 	}
 
 	sender := querySender{chain: &chain, local: local, signed: &d.Query}
-	if replay.CheckTime(time.Now(), proof.Time) != nil {
+	if engine.CheckQueryTime(time.Now(), proof.Time) != nil {
 		sender.chain = nil // anyone could be replaying the query, so the sender is not known
 	}
 	return sender, nil
@@ -129,9 +126,9 @@ func (q *Queries) unsigned(ctx context.Context, d engine.Delivery) (querySender,
 // after half of the context's time, which leaves time to report that. Contacted says whether the
 // caller is handling a request from a peer.
 func (q *Queries) awaitCatchUp(ctx context.Context, contacted bool) (caughtUp bool) {
-	ctx, cancel := lifecycle.WithinHalf(ctx)
+	ctx, cancel := core.WithinHalf(ctx)
 	defer cancel()
-	return q.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
+	return q.Self.Await(ctx, core.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
 		if contacted {
 			m.NoteContact(now)
 		}

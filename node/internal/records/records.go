@@ -1,5 +1,15 @@
-// Package records holds the steps that tables of signed records share: hashing a table and
-// choosing the records for one message. It knows no particular kind of record and does no I/O.
+// Package records holds a node's tables of signed records, with one family of files for each kind:
+//
+//   - nominations: the public records of join tokens, and the admission of nodes that present this node's tokens
+//   - revocations: evictions, reinstatements and standing tokens
+//   - grants: roles, and which of them an admission chain has
+//   - broadcasts: recent ones, for members that missed them and for discarding duplicates
+//   - cert_revocations: the member records that revoke certificates
+//   - admissions: the admission chains of the members that the node has seen
+//   - manifest: which of a node's samples exist
+//
+// A table decides which records to keep. The package does no I/O and keeps no token's secret. Package pki defines most
+// of the formats, wire verifies the records, gossip spreads them, and store saves them.
 package records
 
 import (
@@ -45,8 +55,8 @@ func Hash(sorted []uint64) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil))
 }
 
-// Set returns a set of the given hashes.
-func Set(hashes []uint64) map[uint64]bool {
+// HashSet returns a set of the given hashes.
+func HashSet(hashes []uint64) map[uint64]bool {
 	set := make(map[uint64]bool, len(hashes))
 	for _, h := range hashes {
 		set[h] = true

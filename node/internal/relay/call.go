@@ -12,8 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/errno"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -218,7 +217,7 @@ func (h *Hub) finish(c *call) {
 	}
 }
 
-func (c *call) isProven() bool { return chans.Closed(c.proven) }
+func (c *call) isProven() bool { return base.IsClosed(c.proven) }
 
 // copy relays one direction. If budget is not nil, it pauses after that many bytes until the caller
 // is proven: a member's first call can arrive before the edge's report.
@@ -289,7 +288,7 @@ func (h *Hub) send(c *call, dst net.Conn, b []byte) bool {
 		return false
 	}
 	n, err := dst.Write(b)
-	if errno.Is(err, syscall.ECONNRESET) { // a socket reports that only once, so the next read looks like a close
+	if base.IsErrno(err, syscall.ECONNRESET) { // a socket reports that only once, so the next read looks like a close
 		c.broken.Store(true)
 	}
 	h.bytes.Add(uint64(n)) //nolint:gosec // not negative

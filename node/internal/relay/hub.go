@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -312,7 +312,7 @@ func (e *edge) setThrottled(throttled bool) {
 		return
 	}
 	e.throttled = throttled
-	chans.TrySend(e.session.Changed, struct{}{})
+	base.TrySend(e.session.Changed, struct{}{})
 }
 
 // Attached reports whether a member uses this node as its relay now.

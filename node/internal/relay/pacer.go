@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 const (
@@ -90,7 +90,7 @@ func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Dur
 	s.waiting[c] = append(s.waiting[c], r)
 	p.dispatch()
 	p.mu.Unlock()
-	if chans.Closed(r.granted) {
+	if base.IsClosed(r.granted) {
 		return 0
 	}
 	began := time.Now()

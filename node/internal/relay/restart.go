@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -19,14 +19,14 @@ var ErrRestarting = errors.New(reason.RelayRestartingFormat)
 func (s *Session) Hold() {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
-	if !chans.Closed(s.Held) {
+	if !base.IsClosed(s.Held) {
 		close(s.Held)
 	}
 }
 
 // AwaitRestart blocks until the edge's next session has replaced a held one, for at most PickupTime.
 func (s *Session) AwaitRestart() {
-	if !chans.Closed(s.Held) {
+	if !base.IsClosed(s.Held) {
 		return
 	}
 	select {

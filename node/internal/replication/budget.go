@@ -7,7 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/meter"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/node/internal/transport"
 )
@@ -15,7 +15,7 @@ import (
 // A budget applies data.rate to one direction, and measures its traffic. The zero budget allows
 // nothing. It is safe for concurrent use.
 type budget struct {
-	meter     meter.Meter
+	meter     base.Meter
 	limiter   rate.Limiter
 	overdrawn atomic.Pointer[time.Time] // when the budget was last overdrawn at the current rate; nil for never
 }

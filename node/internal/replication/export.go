@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -14,15 +14,15 @@ func (r *Replicator) Export(
 	ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error,
 ) error {
 	if r.Life.Stopped.Reached() {
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	}
 
 	err := r.Dir.Samples().Export(ctx, begin, send)
 	switch {
 	case errors.Is(err, store.ErrExporting):
-		return fmt.Errorf("%w: %w; try again when one has ended", nodeerr.ErrBusy, err)
+		return fmt.Errorf("%w: %w; try again when one has ended", core.ErrBusy, err)
 	case err != nil && r.Life.Stopped.Reached(): // the database was closed during the export
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	}
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transfers"
@@ -131,7 +131,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		case err == nil:
 			f.recordProgress(time.Now(), fresh, candidates)
 			return pause
-		case errors.Is(err, nodeerr.ErrBusy): // this node itself is busy
+		case errors.Is(err, core.ErrBusy): // this node itself is busy
 			return pollEvery
 		case !errors.Is(err, transport.ErrBusy):
 			return pause
@@ -195,7 +195,7 @@ func (f *fetcher) transfer(
 
 	have, err := source.request(stepCtx, p)
 	if err != nil {
-		if !errors.Is(err, nodeerr.ErrBusy) && ctx.Err() == nil {
+		if !errors.Is(err, core.ErrBusy) && ctx.Err() == nil {
 			f.warn("cannot request data from peers", "error", err)
 			f.chooser.Failed(time.Now(), from)
 		}
@@ -301,7 +301,7 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 	if from.Distant && !from.Shares { // it may have turned replication off, which only its active peers hear of
 		p.endedAt = now
 	}
-	if errors.Is(err, transport.ErrBusy) || errors.Is(err, nodeerr.ErrBusy) {
+	if errors.Is(err, transport.ErrBusy) || errors.Is(err, core.ErrBusy) {
 		f.chooser.Busy(now, from)
 		return 0
 	}

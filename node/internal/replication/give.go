@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -61,7 +61,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	r.out.spend(max(size, transport.MaxHave)) // a search that finds nothing has a cost too
 	if err != nil {
 		r.end(to)
-		if errors.Is(err, nodeerr.ErrBusy) {
+		if errors.Is(err, core.ErrBusy) {
 			return nil, nil, transport.ErrBusy
 		}
 		if ctx.Err() == nil {

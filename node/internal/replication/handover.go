@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
@@ -73,7 +73,7 @@ func (hs *handovers) end(h *handover) {
 	close(h.done)
 }
 
-// accept calls store once no Accepted call has any of the items. It returns nodeerr.ErrBusy if ctx is done
+// accept calls store once no Accepted call has any of the items. It returns core.ErrBusy if ctx is done
 // first.
 func (hs *handovers) accept(ctx context.Context, items [][]byte, store func() error) error {
 	hashes := lists.Map(items, func(item []byte) uint64 { return maphash.Bytes(hs.seed, item) })
@@ -82,7 +82,7 @@ func (hs *handovers) accept(ctx context.Context, items [][]byte, store func() er
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return nodeerr.ErrBusy
+			return core.ErrBusy
 		}
 	}
 	return store()

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -95,7 +95,7 @@ func (r *Replicator) handOver(ctx context.Context, count int, hash uint64) Kept 
 		if census.Placed > 0 {
 			fruitless = 0
 		}
-		if fruitless == maxFruitless || !chans.Sleep(ctx, busyPause) {
+		if fruitless == maxFruitless || !base.Sleep(ctx, busyPause) {
 			return Kept{LastCopies: lastCopies}
 		}
 		onlyActive = false
@@ -116,7 +116,7 @@ type lastView struct {
 
 // knownHolders returns the view, and whether this node is a server-mode member. It works after ctx has ended.
 func (r *Replicator) knownHolders(ctx context.Context) (known lastView, isServer bool) {
-	admitsServer := func(record admissions.Record) bool { return record.Chain.Mode() == pki.Server }
+	admitsServer := func(record records.Admission) bool { return record.Chain.Mode() == pki.Server }
 
 	// This fails only after a fatal error, when the node can call no member either.
 	_ = r.Loop.DoWhenFree(context.WithoutCancel(ctx), func(now time.Time, m *gossip.Machine) {

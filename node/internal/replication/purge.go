@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -62,12 +62,12 @@ func (r *Replicator) checkCanPurge(ctx context.Context) error {
 		return err
 	}
 	if s.Evicted != "" {
-		return nodeerr.NotMember(s.Evicted)
+		return core.NotMember(s.Evicted)
 	}
 
 	if _, replicates := r.currentSource().(sampleSource); !replicates || !m.Listening() {
 		return fmt.Errorf("%w: this node does not replicate samples, so no peer would learn of the purge; "+
-			`use a server-mode node with signature.source = "data" and a data.rate above 0`, nodeerr.ErrInvalid)
+			`use a server-mode node with signature.source = "data" and a data.rate above 0`, core.ErrInvalid)
 	}
 	return nil
 }

@@ -1,8 +1,9 @@
-// Package replication owns a node's data: it loads and purges samples, fetches samples or a
-// program's items from peers, and offers them to peers, within data.rate.
+// Package replication is the subsystem that owns a node's data. A [Replicator] loads and purges samples, fetches samples or
+// a program's items from peers, and offers them to peers, within data.rate. A [Publisher] publishes the data signature,
+// which produces the node's heartbeats.
 //
 // It must not choose the peer or the batch size, which package transfers does, or know how samples
-// are stored, which package store does. It must not import another subsystem.
+// are stored, which package store does.
 package replication
 
 import (
@@ -16,13 +17,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -37,17 +33,17 @@ const reportEvery = time.Minute
 // Config lists what a Replicator needs.
 type Config struct {
 	Dir      *store.Dir
-	Loop     *driver.Loop
-	Life     *lifecycle.Life
-	Self     *membership.Self
-	Events   *eventlog.Log
+	Loop     *core.Loop
+	Life     *core.Life
+	Self     *core.Self
+	Events   *core.EventLog
 	Log      *slog.Logger
-	Panics   *panics.Recoverer
+	Panics   *base.Recoverer
 	Settings func() *config.Config
 	NewRand  func() (*rand.Rand, error)
 
 	// Items is the embedding program's data, if it has any.
-	Items report.Items
+	Items core.Items
 
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
@@ -65,7 +61,7 @@ type Config struct {
 type Replicator struct {
 	Config
 	in, out    budget
-	expected   atomic.Uint64  // see report.Picture.DataExpected
+	expected   atomic.Uint64  // see core.Picture.DataExpected
 	accepted   sync.WaitGroup // the running calls to Items.Accepted
 	dimensions dimensionWatch
 
@@ -100,10 +96,10 @@ func New(cfg Config) *Replicator {
 }
 
 // Hooks watches for peers whose data is incompatible.
-func (r *Replicator) Hooks() driver.Hooks { return driver.Hooks{Periodic: r.checkDimensions} }
+func (r *Replicator) Hooks() core.Hooks { return core.Hooks{Periodic: r.checkDimensions} }
 
 // Describe adds the rates, the progress and any shortfall of replication to a snapshot.
-func (r *Replicator) Describe(p *report.Picture) {
+func (r *Replicator) Describe(p *core.Picture) {
 	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
 	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
 	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()
@@ -160,11 +156,11 @@ func (r *Replicator) replicatesSamples() bool {
 }
 
 // setSource makes a program's items the data to exchange, unless there is data already.
-func (r *Replicator) setSource(items report.Items) (detach func(), err error) {
+func (r *Replicator) setSource(items core.Items) (detach func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.source != nil {
-		return nil, nodeerr.ErrBusy
+		return nil, core.ErrBusy
 	}
 	r.source = newProgramSource(items)
 	return func() {
@@ -175,9 +171,9 @@ func (r *Replicator) setSource(items report.Items) (detach func(), err error) {
 }
 
 // Attach exchanges the items of a program in another process, until detach is called.
-func (r *Replicator) Attach(items report.Items) (detach func(), err error) {
+func (r *Replicator) Attach(items core.Items) (detach func(), err error) {
 	if r.Settings().Signature.Source != config.SourceApplication {
-		return nil, fmt.Errorf("exchange items: %w: %w", nodeerr.ErrInvalid, nodeerr.ErrSource)
+		return nil, fmt.Errorf("exchange items: %w: %w", core.ErrInvalid, core.ErrSource)
 	}
 	clearSource, err := r.setSource(items)
 	if err != nil {

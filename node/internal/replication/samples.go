@@ -7,16 +7,15 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/signature"
 	"github.com/g2g-net/g2g/node/store"
 )
 
 // Load adds the batches of samples that next returns, atomically.
-func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (report.Batch, error)) (loaded report.Loaded, err error) {
+func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (core.LoadBatch, error)) (loaded core.Loaded, err error) {
 	if r.Life.Stopped.Reached() {
-		return loaded, nodeerr.ErrStopped
+		return loaded, core.ErrStopped
 	}
 
 	// Storing many samples takes long, and must not continue while the node stops.
@@ -42,19 +41,19 @@ func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func(
 
 	stat, err := load.CommitContext(commitCtx)
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		return loaded, nodeerr.ErrStopped
+		return loaded, core.ErrStopped
 	}
 	if load.Displaced > 0 && !opt.DryRun {
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
 			"samples", load.Displaced, "limit", r.Dir.Samples().Capacity(), "hint", capacityHint)
 	}
-	return report.Loaded{
+	return core.Loaded{
 		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
 	}, err
 }
 
 // loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
-func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (report.Batch, error)) (more bool, err error) {
+func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (core.LoadBatch, error)) (more bool, err error) {
 	defer r.Panics.Catch("load data: next", &err)
 	batch, err := next()
 	if err == nil {
@@ -68,7 +67,7 @@ func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func()
 	}
 
 	if err := load.NameColumns(batch.Columns); err != nil {
-		return false, fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
+		return false, fmt.Errorf("load data: %w: %w", core.ErrInvalid, err)
 	}
 	return batch.More, nil
 }
@@ -76,7 +75,7 @@ func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func()
 // add adds a sample to load. It validates the sample first, so that invalid input is not reported as a storage error.
 func add(load *store.Load, sample []float32) error {
 	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
-		return fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
+		return fmt.Errorf("load data: %w: %w", core.ErrInvalid, err)
 	}
 	return load.Add(sample)
 }
@@ -84,60 +83,60 @@ func add(load *store.Load, sample []float32) error {
 // Clear deletes the samples that this node loaded, or else those that it received.
 func (r *Replicator) Clear(received bool) (removed int, err error) {
 	if r.Life.Stopped.Reached() {
-		return 0, nodeerr.ErrStopped
+		return 0, core.ErrStopped
 	}
 	removed, err = r.Dir.Samples().Clear(time.Now(), received)
 	return removed, orBusy(err)
 }
 
 // Origins lists the nodes that loaded the stored samples.
-func (r *Replicator) Origins() ([]report.DataOrigin, error) {
+func (r *Replicator) Origins() ([]core.DataOrigin, error) {
 	if r.Life.Stopped.Reached() {
-		return nil, nodeerr.ErrStopped
+		return nil, core.ErrStopped
 	}
 	stored, err := r.Dir.Samples().Origins(time.Now())
-	origins := make([]report.DataOrigin, len(stored))
+	origins := make([]core.DataOrigin, len(stored))
 	for i, o := range stored {
-		origins[i] = report.DataOrigin(o)
+		origins[i] = core.DataOrigin(o)
 	}
 	return origins, err
 }
 
 // Stat returns the number and size of the stored samples.
-func (r *Replicator) Stat() (report.DataStat, error) {
+func (r *Replicator) Stat() (core.DataStat, error) {
 	if r.Life.Stopped.Reached() {
-		return report.DataStat{}, nodeerr.ErrStopped
+		return core.DataStat{}, core.ErrStopped
 	}
 	stat, err := r.Dir.Samples().Stat()
 	return statOf(stat), err
 }
 
 // State returns what describes the stored samples besides their number and size.
-func (r *Replicator) State() (report.SampleState, error) {
+func (r *Replicator) State() (core.SampleState, error) {
 	stat, err := r.Dir.Samples().Stat()
 	if err != nil {
-		return report.SampleState{}, err
+		return core.SampleState{}, err
 	}
 	columns, swapped, err := r.Dir.Samples().Columns()
-	return report.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
+	return core.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
 }
 
-func statOf(s store.Stat) report.DataStat {
-	return report.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
+func statOf(s store.Stat) core.DataStat {
+	return core.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
 }
 
 // Draw returns up to count distinct samples, chosen at random.
 func (r *Replicator) Draw(count int) ([][]float32, error) {
 	if r.Life.Stopped.Reached() {
-		return nil, nodeerr.ErrStopped
+		return nil, core.ErrStopped
 	}
 	return r.Dir.Samples().Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), count)
 }
 
-// orBusy marks the error of a concurrent load as [nodeerr.ErrBusy].
+// orBusy marks the error of a concurrent load as [core.ErrBusy].
 func orBusy(err error) error {
 	if errors.Is(err, store.ErrLoading) {
-		return fmt.Errorf("%w: %w", nodeerr.ErrBusy, err)
+		return fmt.Errorf("%w: %w", core.ErrBusy, err)
 	}
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -94,7 +94,7 @@ func whileBusy(ctx context.Context, call func() error) error {
 	deadline := time.Now().Add(busyPatience)
 	for {
 		err := call()
-		if !errors.Is(err, transport.ErrBusy) || time.Now().After(deadline) || !chans.Sleep(ctx, busyPause) {
+		if !errors.Is(err, transport.ErrBusy) || time.Now().After(deadline) || !base.Sleep(ctx, busyPause) {
 			return err
 		}
 	}

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -43,11 +42,11 @@ func (e badItems) Unwrap() error { return e.error }
 
 // A programSource exchanges a program's items.
 type programSource struct {
-	items     report.Items
+	items     core.Items
 	handovers *handovers
 }
 
-func newProgramSource(items report.Items) programSource { return programSource{items, newHandovers()} }
+func newProgramSource(items core.Items) programSource { return programSource{items, newHandovers()} }
 
 func (programSource) maxBatch(*budget) int { return transport.MaxRoom }
 
@@ -68,8 +67,8 @@ func (s programSource) accept(ctx context.Context, p *peerState, items [][]byte)
 		})
 	}
 	// An error is the peer's fault, unless the program panicked, is busy or ran out of time.
-	_, panicked := errors.AsType[*panics.Error](err)
-	if err != nil && !panicked && !errors.Is(err, nodeerr.ErrBusy) && ctx.Err() == nil {
+	_, panicked := errors.AsType[*base.PanicError](err)
+	if err != nil && !panicked && !errors.Is(err, core.ErrBusy) && ctx.Err() == nil {
 		err = badItems{err}
 	}
 	r.fresh = min(max(0, r.fresh), len(items))
@@ -144,7 +143,7 @@ func (r *Replicator) logAccepted(took store.Accepted) {
 
 func (s sampleSource) offer(_ context.Context, _ pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {
 	if s.Life.StopRequested.Reached() { // a member must not rely on this node's samples any longer
-		return nil, nil, nodeerr.ErrBusy
+		return nil, nil, core.ErrBusy
 	}
 	items, err := s.Dir.Samples().Answer(time.Now(), have, capacity)
 	return items, func([][]byte, bool) {}, err

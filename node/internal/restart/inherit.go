@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // backlogTime allows for a full queue of handshakes, a few at a time. Clients that do not authenticate can delay all others
@@ -20,7 +19,7 @@ const backlogTime = 2 * time.Second
 
 // An Inheritance is what a node takes over from the previous program of its process.
 type Inheritance struct {
-	Sockets *handover.Set
+	Sockets *sockets.Handover
 	Lock    *os.File // of the data directory; nil unless the node has restarted
 	state   state
 }
@@ -28,18 +27,18 @@ type Inheritance struct {
 // Inherit takes the files that a program has inherited for the node in dir. The program may be nil. Inherit closes the
 // listeners that cfg no longer has, because a new address can need the port of an old one.
 func Inherit(program Program, dir string, cfg config.Config) Inheritance {
-	in := Inheritance{Sockets: new(handover.Set)}
+	in := Inheritance{Sockets: new(sockets.Handover)}
 	if program == nil {
 		return in
 	}
 
 	wanted := append(lists.Map(cfg.Forwards, proxy.PortKey),
-		handover.AdminKey, handover.Key(cfg.Gossip.Listen, "gossip"), handover.Key(cfg.Register.Listen, "register"))
+		sockets.AdminKey, sockets.ListenerKey(cfg.Gossip.Listen, "gossip"), sockets.ListenerKey(cfg.Register.Listen, "register"))
 	for _, item := range program.Inherited() {
 		switch item.Name {
-		case handover.Lock:
+		case sockets.KindLock:
 			in.Lock = item.File
-		case handover.Listener:
+		case sockets.KindListener:
 			key := string(item.Data)
 			l, err := listenerOf(item.File, key, dir)
 			if err != nil { // the node binds the address again
@@ -50,9 +49,9 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 			} else {
 				_ = l.Close()
 			}
-		case handover.State:
+		case sockets.KindState:
 			_ = json.Unmarshal(item.Data, &in.state) // without it, the node finds its paths again
-		case handover.Client, handover.Backend, handover.Spool:
+		case sockets.KindClient, sockets.KindBackend, sockets.KindSpool:
 			in.Sockets.InheritConn(item)
 		default: // from a later release
 			_ = item.File.Close()
@@ -68,10 +67,10 @@ func listenerOf(file *os.File, key, dir string) (net.Listener, error) {
 	switch path := (config.Passage{Address: key}).Socket(); {
 	case err != nil:
 		return nil, err
-	case key == handover.AdminKey:
-		return sockfile.InheritAdmin(l, dir)
+	case key == sockets.AdminKey:
+		return sockets.InheritAdmin(l, dir)
 	case path != "":
-		return sockfile.Inherit(l, path)
+		return sockets.InheritUnix(l, path)
 	}
 	return l, nil
 }

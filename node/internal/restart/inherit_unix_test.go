@@ -9,8 +9,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -18,10 +17,10 @@ import (
 // An heir is a program that has inherited items.
 type heir struct {
 	Program
-	items []handover.Item
+	items []sockets.HandoverItem
 }
 
-func (h heir) Inherited() []handover.Item { return h.items }
+func (h heir) Inherited() []sockets.HandoverItem { return h.items }
 
 func accepts(address net.Addr) bool {
 	conn, err := net.Dial(address.Network(), address.String())
@@ -40,10 +39,10 @@ func TestInheritKeepsOnlyConfiguredListeners(t *testing.T) {
 	cfg.Gossip.Listen = anyPort
 	cfg.Forwards = []config.Passage{{Service: "kept", Address: anyPort, Allow: config.Allow("*")}, {Service: "kept", Address: "unix:" + keptPath, Allow: config.Allow("*")}}
 
-	var previous handover.Set
+	var previous sockets.Handover
 	addresses, wanted := map[string]net.Addr{}, map[string]bool{}
 	keep := func(address, purpose string, want bool) {
-		key, l := handover.Key(address, purpose), testutil.Must(sockfile.ListenForward(address, net.Listen))
+		key, l := sockets.ListenerKey(address, purpose), testutil.Must(sockets.ListenForward(address, net.Listen))
 		addresses[key], wanted[key] = l.Addr(), want
 		previous.KeepListener(key, l)
 	}
@@ -53,13 +52,13 @@ func TestInheritKeepsOnlyConfiguredListeners(t *testing.T) {
 	keep(anyPort, "removed", false)
 	keep("unix:"+keptPath, "kept", true)
 	keep("unix:"+removedPath, "removed", false)
-	admin, _, err := sockfile.Listen(dir)
+	admin, _, err := sockets.ListenAdmin(dir)
 	testutil.NoError(t, err)
-	addresses[handover.AdminKey], wanted[handover.AdminKey] = admin.Addr(), true
-	previous.KeepListener(handover.AdminKey, admin)
+	addresses[sockets.AdminKey], wanted[sockets.AdminKey] = admin.Addr(), true
+	previous.KeepListener(sockets.AdminKey, admin)
 
 	unknown := testutil.Must(os.Open(dir))
-	items := append(previous.TakeKept(), handover.Item{Name: "from a later release", File: unknown})
+	items := append(previous.TakeKept(), sockets.HandoverItem{Name: "from a later release", File: unknown})
 	in := Inherit(heir{items: items}, dir, cfg)
 	for key, want := range wanted {
 		l := in.Sockets.TakeListener(key)

@@ -17,14 +17,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/tasks"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -54,13 +50,13 @@ const (
 
 var (
 	errEmbedded   = errors.New("the node is embedded in a program; restart that program instead")
-	errRestarting = nodeerr.Also(errors.New("the node is already restarting"), nodeerr.ErrBusy)
+	errRestarting = core.Also(errors.New("the node is already restarting"), core.ErrBusy)
 )
 
 // A Program is the process around a node that can restart.
 type Program interface {
 	// Inherited returns what the previous node of the process has handed over, which the caller then owns.
-	Inherited() []handover.Item
+	Inherited() []sockets.HandoverItem
 
 	// CheckRestart returns the path of the next program, if that could start. The ID identifies this restart.
 	CheckRestart(ctx context.Context) (id, path string, err error)
@@ -81,7 +77,7 @@ type Program interface {
 	BeginRestart()
 
 	// HandOver takes the files of a node that has stopped for a restart.
-	HandOver([]handover.Item)
+	HandOver([]sockets.HandoverItem)
 
 	// AwaitRestart blocks until this program is ready, and returns nil if it is the result of the restart with the ID.
 	AwaitRestart(ctx context.Context, id string) error
@@ -90,18 +86,18 @@ type Program interface {
 // Config lists what a Restarter needs.
 type Config struct {
 	Program  Program // nil if the node is embedded
-	Sockets  *handover.Set
+	Sockets  *sockets.Handover
 	ID       pki.ID
 	Dir      *store.Dir
-	Loop     *driver.Loop
-	Life     *lifecycle.Life
+	Loop     *core.Loop
+	Life     *core.Life
 	Calls    *inflight.Tracker
 	Log      *slog.Logger
 	Settings func() *config.Config
 
 	// Queries holds the running queries of other members, and Commands the running calls of the admin API. The functions
 	// leave further ones to the next program.
-	Queries, Commands           *tasks.Set
+	Queries, Commands           *base.TaskSet
 	DeferQueries, DeferCommands func()
 
 	// CatchingUp reports whether new calls have to wait, because the node has just started.
@@ -136,12 +132,12 @@ func New(cfg Config) *Restarter {
 }
 
 // Restart checks the next program, and starts the restart in the background. If it fails, nothing has changed.
-func (r *Restarter) Restart() (report.Restart, error) {
+func (r *Restarter) Restart() (core.Restart, error) {
 	if r.Program == nil {
-		return report.Restart{}, errEmbedded
+		return core.Restart{}, errEmbedded
 	}
 	if r.busy.Swap(true) {
-		return report.Restart{}, errRestarting
+		return core.Restart{}, errRestarting
 	}
 
 	// The restart does not depend on its command, whose own session may end.
@@ -151,12 +147,12 @@ func (r *Restarter) Restart() (report.Restart, error) {
 		err = r.checkDataDirectory(ctx)
 	}
 	if ctx.Err() != nil {
-		err = nodeerr.ErrStopped
+		err = core.ErrStopped
 	}
 	if err != nil {
 		r.busy.Store(false)
 		r.Log.Error("refused to restart", "error", err)
-		return report.Restart{}, err
+		return core.Restart{}, err
 	}
 
 	// A broadcast's handler runs at most once, so one that starts now could only be lost.
@@ -183,9 +179,9 @@ func (r *Restarter) checkDataDirectory(ctx context.Context) error {
 }
 
 // run keeps the node serving for as long as that saves work, and then stops it. A request to stop, which ends ctx, wins.
-func (r *Restarter) run(ctx context.Context, plan report.Restart) {
+func (r *Restarter) run(ctx context.Context, plan core.Restart) {
 	// A stop would fail the calls that wait for the node to catch up, including the tunnels of the previous restart.
-	for r.CatchingUp() && chans.Sleep(ctx, callPoll) {
+	for r.CatchingUp() && base.Sleep(ctx, callPoll) {
 	}
 
 	if !r.finishWork(ctx, plan) {
@@ -215,7 +211,7 @@ func (r *Restarter) Pause(side inflight.Side, grace time.Duration) (context.Cont
 	go func() {
 		defer cancel()
 		lastTunnel, lastWork := began, began
-		for chans.Sleep(ctx, callPoll) {
+		for base.Sleep(ctx, callPoll) {
 			peers := r.Calls.PausingPeers(side)
 			if slices.ContainsFunc(peers, responds) {
 				lastTunnel = time.Now()
@@ -245,32 +241,32 @@ func (r *Restarter) Begun() bool { return r.begun.Load() && !r.canceled.Load() }
 func (r *Restarter) Finish(lock *os.File, saved bool) {
 	items := r.Sockets.TakeKept()
 	if lock != nil {
-		items = append(items, handover.Item{Name: handover.Lock, File: lock})
+		items = append(items, sockets.HandoverItem{Name: sockets.KindLock, File: lock})
 	}
 	if r.Begun() {
 		r.Program.HandOver(append(items, r.stateItem(saved)))
 	} else {
-		handover.Close(items)
+		sockets.CloseItems(items)
 	}
 }
 
 // Await blocks until the program is ready after the restart with the ID, and briefly for its paused connections.
-func (r *Restarter) Await(ctx context.Context, id string) (handover.Outcomes, error) {
+func (r *Restarter) Await(ctx context.Context, id string) (sockets.Outcomes, error) {
 	if r.Program == nil {
-		return handover.Outcomes{}, errEmbedded
+		return sockets.Outcomes{}, errEmbedded
 	}
 	if err := r.Program.AwaitRestart(ctx, id); err != nil {
-		return handover.Outcomes{}, err
+		return sockets.Outcomes{}, err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, continueTime)
 	defer cancel()
-	for r.Sockets.Unsettled() > 0 && chans.Sleep(ctx, callPoll) {
+	for r.Sockets.Unsettled() > 0 && base.Sleep(ctx, callPoll) {
 	}
 
 	// Spools that have found no space on disk can overload the node once the new streams have filled their windows.
 	if !r.Calls.Budget().CanKeep(0) {
-		chans.Sleep(ctx, overloadTime)
+		base.Sleep(ctx, overloadTime)
 	}
 	outcomes := r.Sockets.Outcomes()
 	outcomes.Reset += r.Calls.ShedInherited()

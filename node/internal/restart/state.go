@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -42,12 +42,12 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 func (r *Restarter) KeepBackends(known []proxy.KnownBackend) { r.state.Backends = known }
 
 // stateItem returns the state for the next program. Unless the node has saved all of its records, that must catch up.
-func (r *Restarter) stateItem(saved bool) handover.Item {
+func (r *Restarter) stateItem(saved bool) sockets.HandoverItem {
 	if !saved {
 		r.state.CaughtUpAt = time.Time{}
 	}
 	data, _ := json.Marshal(r.state) // cannot fail for this type
-	return handover.Item{Name: handover.State, Data: data}
+	return sockets.HandoverItem{Name: sockets.KindState, Data: data}
 }
 
 // Restore adds what the node knew before its restart to its saved state.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -23,9 +23,9 @@ const (
 )
 
 // plan counts the work in progress.
-func (r *Restarter) plan(ctx context.Context) report.Restart {
+func (r *Restarter) plan(ctx context.Context) core.Restart {
 	calls := r.Calls.WatchUnpausable()
-	return report.Restart{
+	return core.Restart{
 		Calls: calls(), Relayed: r.MovableRelayed(ctx), Handlers: r.handlers(), Queries: r.Queries.Len(), Commands: r.Commands.Len(),
 		Timeout: r.Settings().Stop.Timeout,
 	}
@@ -38,7 +38,7 @@ func (r *Restarter) handlers() int {
 
 // finishWork waits for the work in progress, and cuts what outlasts the plan's timeout, except for calls. It reports false if
 // ctx has ended, because the node stops instead.
-func (r *Restarter) finishWork(ctx context.Context, plan report.Restart) bool {
+func (r *Restarter) finishWork(ctx context.Context, plan core.Restart) bool {
 	deadline := time.Now().Add(plan.Timeout)
 	waiting, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -114,7 +114,7 @@ func awaitFor(ctx context.Context, timeout time.Duration, running func() int) ti
 
 // awaitNone blocks until running returns zero or ctx ends.
 func awaitNone(ctx context.Context, running func() int) {
-	for running() > 0 && chans.Sleep(ctx, callPoll) {
+	for running() > 0 && base.Sleep(ctx, callPoll) {
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -41,7 +41,7 @@ func newEnd(first Carrier) *end {
 	e := &end{changed: make(chan struct{}, 1)}
 	e.Stream = New(first, Config{
 		Limit:     func() int64 { return 1 << 20 },
-		Allocated: func(n int64) { e.allocated.Add(n) }, Changed: func() { chans.TrySend(e.changed, struct{}{}) },
+		Allocated: func(n int64) { e.allocated.Add(n) }, Changed: func() { base.TrySend(e.changed, struct{}{}) },
 	})
 	return e
 }

@@ -7,11 +7,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
 // applicationTarget is how the target of a program's connection to an application begins.
-const applicationTarget = balancer.Scheme + ":///" + config.ProtocolGRPCApp + "/"
+const applicationTarget = upstream.Scheme + ":///" + config.ProtocolGRPCApp + "/"
 
 // pathFor returns the path of a program's call between nodes. A call to an application starts with the application's
 // name. The target is read for each call, because the options of Node.DialOptions serve any target.

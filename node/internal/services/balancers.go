@@ -2,7 +2,7 @@ package services
 
 import (
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 )
 
 // A tracked is an open balancer.
@@ -13,7 +13,7 @@ type tracked struct {
 
 // AddBalancer includes a balancer in [Services.EachBalancer] until remove is called. A call of report that
 // is in progress can outlast remove.
-func (n network) AddBalancer(t balancer.Target, report func() balance.Report) (remove func()) {
+func (n network) AddBalancer(t upstream.Target, report func() balance.Report) (remove func()) {
 	b := &tracked{t.Service, t.Pick, report}
 	n.services.balancers.Store(b, nil)
 	return func() { n.services.balancers.Delete(b) }

@@ -7,10 +7,10 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -20,7 +20,7 @@ const maxConcurrentChecks = 8
 // Check tests the route and the forwards of a service, given as a valid selector, or all rules if service is empty.
 // If the service has neither kind of rule, Check tests the proxies that can reach it, or else a temporary
 // forward that has no address and allows every provider.
-func (s *Services) Check(ctx context.Context, service string) (routes, forwards []report.Rule, err error) {
+func (s *Services) Check(ctx context.Context, service string) (routes, forwards []core.RuleStatus, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
 	}
@@ -28,10 +28,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		_ = s.Self.AwaitRoles(ctx) // the result reports ctx's error
 	}
 
-	var p report.Picture
+	var p core.Picture
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
-	isOtherService := func(r report.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	isOtherService := func(r core.RuleStatus) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
 	proxies := proxiesFor(p.Forwards, service)
 	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
 
@@ -44,10 +44,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
 		temporary := config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service), Allow: config.Allow(config.AnyMember)}
-		forwards = []report.Rule{{Passage: temporary}}
+		forwards = []core.RuleStatus{{Passage: temporary}}
 	}
 
-	if slices.ContainsFunc(forwards, func(f report.Rule) bool { return forMembers(f.Passage) }) {
+	if slices.ContainsFunc(forwards, func(f core.RuleStatus) bool { return forMembers(f.Passage) }) {
 		s.refreshMembers(ctx)
 	}
 
@@ -84,7 +84,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 
 // proxiesFor returns the proxies' rules for every service, as if they named the given one. It returns none if that is
 // not a name that a host can have.
-func proxiesFor(forwards []report.Rule, service string) (proxies []report.Rule) {
+func proxiesFor(forwards []core.RuleStatus, service string) (proxies []core.RuleStatus) {
 	for _, f := range forwards {
 		tags, isWildcard := strings.CutPrefix(f.Service, "*")
 		if !isWildcard || strings.Contains(service, "?") { // a host cannot select tags
@@ -99,17 +99,17 @@ func proxiesFor(forwards []report.Rule, service string) (proxies []report.Rule) 
 }
 
 // allowsAProvider reports whether the list of a forward accepts a peer that provides its service.
-func (s *Services) allowsAProvider(f report.Rule) bool {
-	return len(s.choose(provider.ForService(f.Service, f.Allow)).Usable()) > 0
+func (s *Services) allowsAProvider(f core.RuleStatus) bool {
+	return len(s.choose(upstream.ForService(f.Service, f.Allow)).Usable()) > 0
 }
 
 // offeredProtocol returns the protocol with which a peer that matches a selector offers its service, or "" if none does with
 // another than gRPC.
 func (s *Services) offeredProtocol(ctx context.Context, selector string) string {
-	filter := provider.ForService(selector, config.Allow(config.AnyMember))
+	filter := upstream.ForService(selector, config.Allow(config.AnyMember))
 	for _, peer := range s.peers(ctx) {
-		p := provider.PlaceOf(peer.Contact)
-		if protocol := provider.Protocol(filter.Offer(p)); filter.Selects(p) && protocol != config.ProtocolGRPC {
+		p := upstream.PlaceOf(peer.Contact)
+		if protocol := upstream.OfferProtocol(filter.Offer(p)); filter.Selects(p) && protocol != config.ProtocolGRPC {
 			return protocol
 		}
 	}
@@ -117,7 +117,7 @@ func (s *Services) offeredProtocol(ctx context.Context, selector string) string 
 }
 
 // ConfirmBackends returns the routes for a readiness probe; see [proxy.Routes.Confirm].
-func (s *Services) ConfirmBackends(ctx context.Context) []report.Rule {
+func (s *Services) ConfirmBackends(ctx context.Context) []core.RuleStatus {
 	return lists.Map(s.Routes.Confirm(ctx), s.routeOf)
 }
 

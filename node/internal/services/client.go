@@ -10,10 +10,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
@@ -21,7 +19,7 @@ import (
 
 // DialOptions returns the options for a program's connections to the providers that list allows.
 func (s *Services) DialOptions(list config.AllowList) ([]grpc.DialOption, error) {
-	if err := membership.CheckList(list); err != nil {
+	if err := core.CheckList(list); err != nil {
 		return nil, err
 	}
 
@@ -33,7 +31,7 @@ func (s *Services) DialOptions(list config.AllowList) ([]grpc.DialOption, error)
 
 	options = append(options, s.holdCalls(len(list.Roles()) > 0)...)
 	options = append(options, grpc.WithChainUnaryInterceptor(prefixUnary), grpc.WithChainStreamInterceptor(prefixStream))
-	return append(options, attempt.Failover(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
+	return append(options, inflight.Failover(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
 }
 
 // holdCalls returns the options that make a program's calls wait while the node catches up, as those of
@@ -41,7 +39,7 @@ func (s *Services) DialOptions(list config.AllowList) ([]grpc.DialOption, error)
 func (s *Services) holdCalls(needsRoles bool) []grpc.DialOption {
 	hold := func(ctx context.Context) error {
 		err := s.Self.AwaitRecords(ctx, needsRoles)
-		if errors.Is(err, nodeerr.ErrStopped) {
+		if errors.Is(err, core.ErrStopped) {
 			return status.Error(codes.Unavailable, err.Error())
 		}
 		return status.FromContextError(err).Err()
@@ -62,7 +60,7 @@ func (s *Services) holdCalls(needsRoles bool) []grpc.DialOption {
 }
 
 // dialOptions returns the options for a connection to the providers of a resolver. For handshake, see [upstream.Selection].
-func (s *Services) dialOptions(resolver balancer.Builder, caller patience.Caller, handshake func(allow.Member) error) ([]grpc.DialOption, error) {
+func (s *Services) dialOptions(resolver upstream.ResolverBuilder, caller patience.Caller, handshake func(allow.Member) error) ([]grpc.DialOption, error) {
 	m, err := s.Self.Require()
 	if err != nil {
 		return nil, err

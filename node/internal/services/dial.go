@@ -15,9 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
@@ -75,7 +74,7 @@ func (s *Services) DialContext(ctx context.Context, network, address string, sho
 			return t, nil
 		}
 	}
-	if errors.Is(err, nodeerr.ErrNoPeer) || errors.Is(err, nodeerr.ErrUnreachable) {
+	if errors.Is(err, core.ErrNoPeer) || errors.Is(err, core.ErrUnreachable) {
 		err = cmp.Or(s.lostMembership(ctx), err)
 	}
 	return nil, &net.OpError{Op: "dial", Net: "g2g", Addr: dialed(address), Err: cmp.Or(ctx.Err(), err)}
@@ -85,7 +84,7 @@ func (s *Services) DialContext(ctx context.Context, network, address string, sho
 func (s *Services) lostMembership(ctx context.Context) (err error) {
 	_ = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { // if that fails, the node does not know
 		if why := m.Evicted(now); why != "" {
-			err = nodeerr.NotMember(why)
+			err = core.NotMember(why)
 		}
 	})
 	return err
@@ -125,7 +124,7 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 		return hadProvider && absent()
 	}
 	for pause := firstPause; pause < maxPause && mayBeStarting(); pause += pause / 2 {
-		chans.Sleep(tunnelCtx, pause)
+		base.Sleep(tunnelCtx, pause)
 		tunnel, check, err = s.Forwards.Dial(tunnelCtx, to, deadline)
 	}
 
@@ -148,7 +147,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	head, tags, tagged := strings.Cut(address, "?")
 	peer, service, found := strings.CutLast(head, ":")
 	if !found || peer == "" {
-		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", nodeerr.ErrInvalid)
+		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", core.ErrInvalid)
 	}
 
 	peer = strings.Trim(peer, "[]") // as net.JoinHostPort adds them
@@ -169,11 +168,11 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 		err = errors.New("tags select among providers, so they need role:NAME or * as the peer")
 	}
 	if err = cmp.Or(err, to.Allow.Validate()); err != nil {
-		return to, nodeerr.Also(err, nodeerr.ErrInvalid)
+		return to, core.Also(err, core.ErrInvalid)
 	}
 
 	if _, err = s.Self.Require(); err != nil || s.Life.Stopped.Reached() {
-		return to, cmp.Or(err, nodeerr.ErrStopped)
+		return to, cmp.Or(err, core.ErrStopped)
 	}
 
 	if anyPeer {
@@ -217,13 +216,13 @@ func (s *Services) resolve(ctx context.Context, peer string) (pki.ID, error) {
 	began := time.Now()
 	alone := len(s.Self.Order()) == 0
 	id, err := s.Resolve(ctx, peer)
-	for alone && errors.Is(err, nodeerr.ErrNoPeer) && time.Since(began) < providerWait && chans.Sleep(ctx, providerWait/40) {
+	for alone && errors.Is(err, core.ErrNoPeer) && time.Since(began) < providerWait && base.Sleep(ctx, providerWait/40) {
 		alone = len(s.Self.Order()) == 0
 		if !alone {
 			id, err = s.Resolve(ctx, peer)
 		}
 	}
-	if errors.Is(err, nodeerr.ErrNoPeer) && len(s.Self.Order()) == 0 {
+	if errors.Is(err, core.ErrNoPeer) && len(s.Self.Order()) == 0 {
 		err = fmt.Errorf("%w; this node has not found any running peer", err)
 	}
 	return id, err
@@ -238,10 +237,10 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 	}
 
 	// A patient dial waits for a silent provider itself.
-	expectedBack := func(r provider.LastResort) bool {
+	expectedBack := func(r upstream.LastResort) bool {
 		return patience.Patient.Tries(r.Doubt) || patience.Patient.Awaits(r.Doubt)
 	}
-	if s.Patient && slices.ContainsFunc(s.choose(provider.ForService(service, config.Allow(config.AnyMember))).LastResorts(), expectedBack) {
+	if s.Patient && slices.ContainsFunc(s.choose(upstream.ForService(service, config.Allow(config.AnyMember))).LastResorts(), expectedBack) {
 		return
 	}
 
@@ -254,7 +253,7 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 
 // dialFailure turns the status of a tunnel into one of the errors that package node documents.
 func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
-	text := nodeerr.Plain(err)
+	text := core.PlainError(err)
 	_, noRoute := reason.Match(reason.NoMethodFormat, text)
 	if args, ok := reason.Match(reason.ForwardFormat, text); ok { // the program has no forward
 		text = strings.Join(args, ": ")
@@ -264,15 +263,15 @@ func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) e
 	}
 	switch code := status.Code(err); {
 	case s.Life.Stopping.Reached():
-		return nodeerr.ErrStopped
+		return core.ErrStopped
 	case code == codes.PermissionDenied:
-		return nodeerr.Also(errors.New(text), nodeerr.ErrRefused)
+		return core.Also(errors.New(text), core.ErrRefused)
 	case code == codes.ResourceExhausted:
-		return nodeerr.Also(errors.New(text), nodeerr.ErrBusy)
+		return core.Also(errors.New(text), core.ErrBusy)
 	case code == codes.Unimplemented && noRoute:
-		return nodeerr.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), nodeerr.ErrUnreachable)
+		return core.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), core.ErrUnreachable)
 	case check.Cause == health.CauseNoProvider:
 		text = fmt.Sprintf("no other member that matches provides %s", to.Service)
 	}
-	return nodeerr.Also(errors.New(text), nodeerr.ErrUnreachable)
+	return core.Also(errors.New(text), core.ErrUnreachable)
 }

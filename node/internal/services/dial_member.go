@@ -11,8 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -21,9 +20,9 @@ import (
 
 var (
 	errManyMembers = fmt.Errorf("%w: Dial needs the name or ID of one member; choose one from Node.Providers, "+
-		"or balance calls among them with Node.NewClientAllowing", nodeerr.ErrInvalid)
+		"or balance calls among them with Node.NewClientAllowing", core.ErrInvalid)
 
-	errOwnClientMode = fmt.Errorf("%w: this node has joined in client mode, so it has no port on which to call itself", nodeerr.ErrNoPort)
+	errOwnClientMode = fmt.Errorf("%w: this node has joined in client mode, so it has no port on which to call itself", core.ErrNoPort)
 )
 
 // DialMember returns the shared connection to the member with the given name, ID or ID prefix. That may be this node.
@@ -58,7 +57,7 @@ func (s *Services) DialMember(ctx context.Context, peer string) (grpc.ClientConn
 
 // listedServer returns the server whose full ID is text, if that needs no lookup. A program that shards its data dials
 // one of its providers for every request, which must not cost a turn of the event loop.
-func (s *Services) listedServer(ctx context.Context, text string) (membership.Server, bool) {
+func (s *Services) listedServer(ctx context.Context, text string) (core.Server, bool) {
 	id, _ := pki.ParseID(text) // any other text yields the zero ID, which no server has
 	order, err := s.Self.Current(ctx)
 	server, listed := order.Server(id)
@@ -84,7 +83,7 @@ func namesManyMembers(peer string) bool { return peer == "*" || strings.HasPrefi
 // cannot fall silent to itself.
 type ownChannel struct {
 	channel *transport.Channel
-	self    *membership.Self
+	self    *core.Self
 }
 
 // Invoke performs a unary call.

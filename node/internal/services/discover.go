@@ -6,16 +6,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Search keeps members that match the searches in the view until ctx is done. It calls ready once each search has
 // found one or given up for now.
-func (n network) Search(ctx context.Context, searches []provider.Search, ready func()) {
+func (n network) Search(ctx context.Context, searches []upstream.Search, ready func()) {
 	ctx, cancel := n.services.Life.Bind(ctx)
 	defer cancel()
 
@@ -39,14 +39,14 @@ func (n network) Search(ctx context.Context, searches []provider.Search, ready f
 }
 
 // SearchMore makes Search look for more providers, because the known ones are busy. It does not block.
-func (n network) SearchMore(searches []provider.Search) {
+func (n network) SearchMore(searches []upstream.Search) {
 	for _, l := range n.lookups(searches) {
 		n.services.Widen(l)
 	}
 }
 
 // SearchNow looks for one more member for each search, and returns when all have found one or given up.
-func (n network) SearchNow(ctx context.Context, searches []provider.Search) {
+func (n network) SearchNow(ctx context.Context, searches []upstream.Search) {
 	ctx, cancel := n.services.Life.Bind(ctx)
 	defer cancel()
 
@@ -61,10 +61,10 @@ func (n network) SearchNow(ctx context.Context, searches []provider.Search) {
 func (n network) Partial() bool { return n.services.Partial() }
 
 // lookups returns the lookups for the searches.
-func (n network) lookups(searches []provider.Search) []wire.Lookup {
+func (n network) lookups(searches []upstream.Search) []wire.Lookup {
 	// No search is needed for the node itself.
-	searches = lists.Filter(searches, func(s provider.Search) bool { return s.Peer != n.services.Self.ID() })
-	return lists.Map(searches, func(s provider.Search) wire.Lookup {
+	searches = lists.Filter(searches, func(s upstream.Search) bool { return s.Peer != n.services.Self.ID() })
+	return lists.Map(searches, func(s upstream.Search) wire.Lookup {
 		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags), Role: s.Role}
 		if !s.Peer.IsZero() {
 			l.Peer = s.Peer.String()

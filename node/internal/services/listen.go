@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
 )
 
-var errClientMode = fmt.Errorf("%w: this node has joined in client mode; it needs a server token to accept connections", nodeerr.ErrNoPort)
+var errClientMode = fmt.Errorf("%w: this node has joined in client mode; it needs a server token to accept connections", core.ErrNoPort)
 
 // ListenFor advertises a TCP service of the program, and returns its listener.
 func (s *Services) ListenFor(service string, list config.AllowList, show proxy.AddrFunc) (net.Listener, error) {
@@ -30,8 +28,8 @@ func (s *Services) ListenFor(service string, list config.AllowList, show proxy.A
 		err = errors.New("a service name cannot have tags; set them on the node")
 	}
 	var l *proxy.Listener
-	if err = cmp.Or(err, membership.CheckList(list)); err != nil {
-		err = nodeerr.Also(err, nodeerr.ErrInvalid)
+	if err = cmp.Or(err, core.CheckList(list)); err != nil {
+		err = core.Also(err, core.ErrInvalid)
 	} else {
 		err = s.change(func(now time.Time, machine *gossip.Machine) (err error) {
 			l, err = s.addListener(now, machine, addr, list, show)
@@ -45,11 +43,11 @@ func (s *Services) ListenFor(service string, list config.AllowList, show proxy.A
 }
 
 // change runs op in the event loop, or at once if the node is not running yet.
-func (s *Services) change(op driver.Operation) (err error) {
+func (s *Services) change(op core.Operation) (err error) {
 	if s.Life.BeforeRun(func() { err = op(time.Now(), nil) }) {
 		return err
 	}
-	return driver.Try(context.Background(), s.Loop.DoWhenFree, op)
+	return core.Try(context.Background(), s.Loop.DoWhenFree, op)
 }
 
 // addListener creates a listener, advertises its service and routes calls to it. If it fails, nothing has changed.
@@ -60,11 +58,11 @@ func (s *Services) addListener(
 	routes, member := s.Settings().Routes, s.Self.Member()
 	switch {
 	case s.Life.StopRequested.Reached():
-		return nil, nodeerr.ErrStopped
+		return nil, core.ErrStopped
 	case member != nil && !member.Listening():
 		return nil, errClientMode
 	case slices.Contains(s.Own(), addr.Service) || slices.ContainsFunc(routes, func(r config.Passage) bool { return r.Service == addr.Service }):
-		return nil, nodeerr.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
+		return nil, core.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
 	}
 
 	l := proxy.NewListener(s.Life.Context(), addr, show, s.Self, func() { s.removeListener(addr.Service) })
@@ -76,7 +74,7 @@ func (s *Services) addListener(
 	if err != nil {
 		delete(s.listeners, addr.Service)
 		l.Fail(err)
-		return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
+		return nil, core.Also(err, core.ErrInvalid)
 	}
 
 	s.Routes.Listen(l, list)
@@ -98,7 +96,7 @@ func (s *Services) removeListener(service string) {
 		}
 		return s.Advertise(now, machine)
 	})
-	if err != nil && !errors.Is(err, nodeerr.ErrStopped) {
+	if err != nil && !errors.Is(err, core.ErrStopped) {
 		s.Log.Warn("failed to withdraw a service", "service", service, "error", err)
 	}
 }
@@ -109,7 +107,7 @@ func (s *Services) setListenerAllow(service string, list config.AllowList) error
 		l := s.listeners[service]
 		if l == nil {
 			err := fmt.Errorf("allow list of %q: the service is not registered, and has no open listener", service)
-			return nodeerr.Also(err, nodeerr.ErrInvalid)
+			return core.Also(err, core.ErrInvalid)
 		}
 		s.Routes.Listen(l, list)
 		s.setList(service, list)

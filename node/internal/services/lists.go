@@ -8,8 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
@@ -21,7 +20,7 @@ const otherServices = "*"
 // CheckLists returns an error if a list in Options.Allow is invalid.
 func CheckLists(given map[string]config.AllowList) error {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if err := membership.CheckList(given[name]); err != nil {
+		if err := core.CheckList(given[name]); err != nil {
 			return fmt.Errorf("allow list of %q: %w", name, err)
 		}
 	}
@@ -48,14 +47,14 @@ func (s *Services) checkListed() error {
 	defer s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.Allow)) {
 		if name != otherServices && s.Rules[name] == nil {
-			return nodeerr.Also(fmt.Errorf("allow list of %q: the service is not registered", name), nodeerr.ErrInvalid)
+			return core.Also(fmt.Errorf("allow list of %q: the service is not registered", name), core.ErrInvalid)
 		}
 	}
 
 	for _, name := range s.Registered.Names() {
 		if !s.lists[name].IsSet() {
 			err := fmt.Errorf(`service %q has no allow list; add one to Options.Allow, under that name or "*"`, name)
-			return nodeerr.Also(err, nodeerr.ErrInvalid)
+			return core.Also(err, core.ErrInvalid)
 		}
 	}
 	return nil
@@ -63,7 +62,7 @@ func (s *Services) checkListed() error {
 
 // SetAllow replaces the allow list of a registered service or a listener.
 func (s *Services) SetAllow(service string, list config.AllowList) error {
-	if err := membership.CheckList(list); err != nil {
+	if err := core.CheckList(list); err != nil {
 		return fmt.Errorf("allow list of %q: %w", service, err)
 	}
 

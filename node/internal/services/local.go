@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -23,14 +23,14 @@ func (s *Services) onlyRoutes(own gossip.Place) gossip.Place {
 }
 
 // Loopback returns the dialer for a provider that is the node itself, and nil for a peer.
-func (n network) Loopback(provider pki.ID) attempt.Loopback {
+func (n network) Loopback(provider pki.ID) inflight.OwnRoutes {
 	if provider != n.services.Self.ID() {
 		return nil
 	}
 	return n.services
 }
 
-// DialLoopback implements [attempt.Loopback].
+// DialLoopback implements [inflight.OwnRoutes].
 func (s *Services) DialLoopback(ctx context.Context) (net.Conn, error) {
 	return s.Routes.DialLoopback(ctx, s.Self.AsCaller)
 }

@@ -10,12 +10,12 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/proxy"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -46,38 +46,38 @@ type census struct {
 // takeCensus collects the admissions of the whole network, and records those that have the address of a holder. That includes
 // members without a role, so that a collision is known as soon as a grant causes it. It can verify only the holders in
 // checked, whose rivals it asks for.
-func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record, checked []pki.ID) census {
+func (s *Services) takeCensus(ctx context.Context, allowLists proxy.MemberLists, known []records.Admission, checked []pki.ID) census {
 	if s.Self.AwaitRecords(ctx, true) != nil { // a node that has just started first needs its peers
 		return census{}
 	}
 	found := s.Census(ctx, checked)
-	records := slices.Concat(known, found.Records)
+	all := slices.Concat(known, found.Records)
 
-	holders := memberaddr.Holders{}
+	holders := sockets.Holders{}
 	addresses := map[netip.Addr]bool{}
 	for _, list := range allowLists {
 		maps.Copy(holders, s.holdersOf(list, known)) // a listed ID can turn out to have expired, which the node must record too
-		maps.Copy(holders, s.holdersOf(list, records))
+		maps.Copy(holders, s.holdersOf(list, all))
 	}
 	for _, h := range holders {
-		addresses[memberaddr.Of(h.ID)] = true
+		addresses[sockets.MemberAddress(h.ID)] = true
 	}
 
-	relevant := lists.Filter(found.Records, func(r admissions.Record) bool {
+	relevant := lists.Filter(found.Records, func(r records.Admission) bool {
 		id := r.Chain.Subject().ID()
-		return id != s.Self.ID() && addresses[memberaddr.Of(id)]
+		return id != s.Self.ID() && addresses[sockets.MemberAddress(id)]
 	})
 	if s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { m.RecordAdmissions(now, relevant) }) != nil {
 		return census{}
 	}
-	return summarize(found, records, holders, checked)
+	return summarize(found, all, holders, checked)
 }
 
 // summarize returns the outcome of a census. Records holds those that the node knew, and those that it has found.
 //
 // A few members that do not answer make a census incomplete, but leave the holders verified, because several nodes report
 // each absent member. In a large network, there is nearly always one.
-func summarize(found lookup.Admissions, records []admissions.Record, holders memberaddr.Holders, checked []pki.ID) census {
+func summarize(found lookup.Admissions, records []records.Admission, holders sockets.Holders, checked []pki.ID) census {
 	c := census{verified: idSet{}, running: idSet{}, asked: idSet{}, decided: true}
 	c.complete = found.Gap == "" && len(found.Missed) == 0
 	recorded := idSet{}
@@ -92,13 +92,13 @@ func summarize(found lookup.Admissions, records []admissions.Record, holders mem
 	for _, m := range found.Missed {
 		delete(c.asked, m.ID)
 		if !recorded[m.ID] {
-			unrecorded[memberaddr.Of(m.ID)] = m.ID
+			unrecorded[sockets.MemberAddress(m.ID)] = m.ID
 		}
 	}
 
 	askedOthers := found.Reached > 1
 	for _, id := range checked {
-		rival, hasRival := unrecorded[memberaddr.Of(id)]
+		rival, hasRival := unrecorded[sockets.MemberAddress(id)]
 		inDoubt := hasRival && rival != id
 
 		// The first server of a cluster has nobody to ask, and needs its own address.

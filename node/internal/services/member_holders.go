@@ -5,17 +5,16 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/proxy"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // holdersOf returns the members that a list accepts, among those in the records and those that it names. Any valid chain of
 // a member counts, not only its latest, because a nominator could otherwise hide a member behind a chain without roles.
-func (s *Services) holdersOf(list allow.List, records []admissions.Record) memberaddr.Holders {
-	holders := memberaddr.Holders{}
+func (s *Services) holdersOf(list allow.List, records []records.Admission) sockets.Holders {
+	holders := sockets.Holders{}
 	known := map[pki.ID]bool{}
 	for _, r := range records {
 		id := r.Chain.Subject().ID()
@@ -26,7 +25,7 @@ func (s *Services) holdersOf(list allow.List, records []admissions.Record) membe
 
 		h, seen := holders[id]
 		if !seen {
-			h = memberaddr.Holder{ID: id, Joined: r.Chain.IssuedAt(), Self: id == s.Self.ID(), Client: true, Standing: true}
+			h = sockets.Holder{ID: id, Joined: r.Chain.IssuedAt(), Self: id == s.Self.ID(), Client: true, Standing: true}
 		}
 		h.Name = cmp.Or(r.Name, h.Name)
 		h.Joined = min(h.Joined, r.Chain.IssuedAt())
@@ -39,7 +38,7 @@ func (s *Services) holdersOf(list allow.List, records []admissions.Record) membe
 	// An ID in the list has its address before the node has heard of the member.
 	for id := range list.IDs() {
 		if _, found := holders[id]; !found && !known[id] {
-			holders[id] = memberaddr.Holder{ID: id}
+			holders[id] = sockets.Holder{ID: id}
 		}
 	}
 	return holders
@@ -55,7 +54,7 @@ func (s *Services) accepts(list allow.List, chain pki.Chain) bool {
 
 // hashGrants identifies the grants that can give one of the roles in the lists. It changes when a role is given to a member or
 // a token, and when a token with a role is first used.
-func hashGrants(set *roles.Set, lists proxy.MemberLists) (hash uint64) {
+func hashGrants(set *records.GrantSet, lists proxy.MemberLists) (hash uint64) {
 	var wanted []string
 	for _, list := range lists {
 		wanted = append(wanted, list.Roles()...)

@@ -9,12 +9,11 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/proxy"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -61,7 +60,7 @@ type memberWatch struct {
 // censusReasons holds the state whose change can outdate a census.
 type censusReasons struct {
 	lists      proxy.MemberLists
-	grants     *roles.Set
+	grants     *records.GrantSet
 	grantsHash uint64
 	peers      idSet // in the query order
 }
@@ -75,7 +74,7 @@ func newMemberWatch(s *Services) *memberWatch {
 }
 
 // ForwardsChanged wakes [Services.WatchMembers]. It does not block.
-func (s *Services) ForwardsChanged() { chans.TrySend(s.members.wake, struct{}{}) }
+func (s *Services) ForwardsChanged() { base.TrySend(s.members.wake, struct{}{}) }
 
 // NoteMember records the verified chain of a member that has called this node or taken a census, if that member is a holder
 // that the node does not know. It does not block.
@@ -86,7 +85,7 @@ func (s *Services) NoteMember(chain pki.Chain) {
 		return
 	}
 	s.Loop.Offer(func(now time.Time, m *gossip.Machine) {
-		m.RecordAdmissions(now, []admissions.Record{{Chain: chain, Seen: now.UnixMilli()}})
+		m.RecordAdmissions(now, []records.Admission{{Chain: chain, Seen: now.UnixMilli()}})
 		s.ForwardsChanged()
 	})
 }
@@ -152,8 +151,8 @@ func answer(requests *[]chan struct{}) {
 
 // review assigns the addresses, and begins a census if one is due. It returns when to review them again at the latest.
 func (w *memberWatch) review(ctx context.Context, allowLists proxy.MemberLists) (wait time.Duration) {
-	var known admissions.Log
-	var grants *roles.Set
+	var known records.AdmissionLog
+	var grants *records.GrantSet
 	var whole bool
 	err := w.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) {
 		known = m.Admissions(now)
@@ -200,10 +199,10 @@ func (w *memberWatch) review(ctx context.Context, allowLists proxy.MemberLists) 
 }
 
 // updateHolders returns the holders of each list.
-func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []admissions.Record) map[config.AllowList]memberaddr.Holders {
+func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []records.Admission) map[config.AllowList]sockets.Holders {
 	previous := *w.holders.Load()
 	all := idSet{}
-	byList := map[config.AllowList]memberaddr.Holders{}
+	byList := map[config.AllowList]sockets.Holders{}
 	for list, parsed := range allowLists {
 		holders := w.holdersOf(parsed, known)
 		for id, h := range holders {
@@ -225,7 +224,7 @@ func (w *memberWatch) updateHolders(allowLists proxy.MemberLists, known []admiss
 }
 
 // updateReasons reports whether something has changed that outdates the latest census.
-func (w *memberWatch) updateReasons(allowLists proxy.MemberLists, grants *roles.Set, whole bool) bool {
+func (w *memberWatch) updateReasons(allowLists proxy.MemberLists, grants *records.GrantSet, whole bool) bool {
 	old := w.reasons
 	w.reasons = censusReasons{lists: allowLists, grants: grants, grantsHash: old.grantsHash, peers: idSet{}}
 	listsChanged := !maps.EqualFunc(allowLists, old.lists, func(_, _ allow.List) bool { return true }) // the keys decide
@@ -251,7 +250,7 @@ func (w *memberWatch) updateReasons(allowLists proxy.MemberLists, grants *roles.
 }
 
 // beginCensus takes a census in the background.
-func (w *memberWatch) beginCensus(ctx context.Context, allowLists proxy.MemberLists, known []admissions.Record) {
+func (w *memberWatch) beginCensus(ctx context.Context, allowLists proxy.MemberLists, known []records.Admission) {
 	w.outdated = false
 	w.included = w.waiting
 	w.waiting = nil

@@ -8,8 +8,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/upstream"
@@ -21,20 +19,20 @@ import (
 type network struct{ services *Services }
 
 // Snapshot returns the published order, after the node itself if withSelf is set and it can be a provider.
-func (n network) Snapshot(withSelf bool) provider.Snapshot {
+func (n network) Snapshot(withSelf bool) upstream.Snapshot {
 	peers, own := n.services.Self.Providers()
 	if !withSelf || own == nil {
 		return peers
 	}
-	return provider.WithSelf(peers, n.services.onlyRoutes(*own))
+	return upstream.WithSelf(peers, n.services.onlyRoutes(*own))
 }
 
 // Identify returns what allow lists must know about a member of the snapshot.
 func (n network) Identify(id pki.ID) allow.Member { return n.services.Calls.Provider(id) }
 
 // choose applies a filter to the peers now.
-func (s *Services) choose(f provider.Filter) provider.Choice {
-	return provider.Choose(f, network{s}.Snapshot(false), s.Calls.Provider)
+func (s *Services) choose(f upstream.Filter) upstream.Choice {
+	return upstream.Choose(f, network{s}.Snapshot(false), s.Calls.Provider)
 }
 
 // Connect returns the connection of a forward.
@@ -45,7 +43,7 @@ func (n network) Connect(s upstream.Selection) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return grpc.NewClient(s.Target, append(options, grpc.WithDefaultServiceConfig(balancer.ServiceConfig))...)
+	return grpc.NewClient(s.Target, append(options, grpc.WithDefaultServiceConfig(upstream.ServiceConfig))...)
 }
 
 // awaitStart waits while the node is starting, because the port of a forward opens before the node has loaded its
@@ -72,7 +70,7 @@ func (n network) Credentials() (key string, value []byte) {
 }
 
 // Lend leases a slot in the connection pool.
-func (n network) Lend(peer pki.ID, addresses []string, reconnect func()) (balancer.Lease, error) {
+func (n network) Lend(peer pki.ID, addresses []string, reconnect func()) (upstream.Lease, error) {
 	m, err := n.services.Self.Require()
 	if err != nil {
 		return nil, err

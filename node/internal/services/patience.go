@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/upstream"
@@ -52,7 +52,7 @@ func (n network) Await(id pki.ID) {
 type patientChannel struct {
 	*transport.Channel
 	impatient *transport.Channel // for a peer that is not expected back
-	self      *membership.Self
+	self      *core.Self
 	peer      pki.ID
 }
 
@@ -93,7 +93,7 @@ func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error 
 	if resort == nil || !patience.Patient.Awaits(resort.Doubt) {
 		return nil
 	}
-	until := patience.HoldUntil(time.Now(), attempt.Deadline(ctx))
+	until := patience.HoldUntil(time.Now(), inflight.Deadline(ctx))
 	for ; !c.self.GivenUp(c.peer); resort = c.self.LastResort(c.peer) {
 		if resort != nil {
 			resort.Await()
@@ -102,11 +102,11 @@ func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error 
 			return nil
 		}
 		switch remaining := time.Until(until); {
-		case remaining <= 0 && attempt.WaitsForReady(opts):
+		case remaining <= 0 && inflight.WaitsForReady(opts):
 			return nil
 		case remaining <= 0:
 			return status.Errorf(codes.Unavailable, "node %s does not respond", c.peer)
-		case !chans.Sleep(ctx, min(holdPoll, remaining)):
+		case !base.Sleep(ctx, min(holdPoll, remaining)):
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}

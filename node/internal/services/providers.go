@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -27,7 +26,7 @@ const (
 
 // A ProviderList holds the providers of a service at one moment. It is immutable.
 type ProviderList struct {
-	Servers  []membership.Server
+	Servers  []core.Server
 	Complete bool
 	Changed  chan struct{} // closed when the list is out of date
 
@@ -36,7 +35,7 @@ type ProviderList struct {
 }
 
 // Convert returns the servers of l in the caller's form. It converts them once, so all callers must use the same function.
-func Convert[T any](l *ProviderList, convert func(membership.Server) T) []T {
+func Convert[T any](l *ProviderList, convert func(core.Server) T) []T {
 	l.converted.Do(func() { l.public = lists.Map(l.Servers, convert) })
 	return l.public.([]T)
 }
@@ -50,19 +49,19 @@ type watchKey struct {
 // A watch keeps one list of providers, and notices when it changes.
 type watch struct {
 	key      watchKey
-	filter   provider.Filter
+	filter   upstream.Filter
 	searched chan struct{} // closed once the first search beyond the view has ended, or proved unnecessary
 
 	// Guarded by Services.watchMu.
-	list  *ProviderList          // nil from a change until the program asks again
-	order *membership.QueryOrder // that list was last compared with
-	asked time.Time              // when the program last asked, or the list last changed
-	calls int                    // of Providers that are waiting
+	list  *ProviderList    // nil from a change until the program asks again
+	order *core.QueryOrder // that list was last compared with
+	asked time.Time        // when the program last asked, or the list last changed
+	calls int              // of Providers that are waiting
 }
 
 // Providers returns the running servers that offer a service and that the list allows.
 func (s *Services) Providers(ctx context.Context, service string, list config.AllowList) (*ProviderList, error) {
-	if err := cmp.Or(membership.CheckList(list), ctx.Err()); err != nil {
+	if err := cmp.Or(core.CheckList(list), ctx.Err()); err != nil {
 		return nil, err
 	}
 	if _, err := s.Self.Require(); err != nil {
@@ -85,7 +84,7 @@ func (s *Services) Providers(ctx context.Context, service string, list config.Al
 
 	// Checked under the lock, because nobody would close the channel of a list that is made after the node has stopped.
 	if s.Life.Stopped.Reached() {
-		return nil, nodeerr.ErrStopped
+		return nil, core.ErrStopped
 	}
 	if err := order.Membership(); err != nil {
 		return nil, err
@@ -129,10 +128,10 @@ func (s *Services) holdWatch(key watchKey) (*watch, error) {
 			selector += "?" + tags
 		}
 		if _, err := pki.ParseSelector(selector); err != nil {
-			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
+			return nil, core.Also(err, core.ErrInvalid)
 		}
 
-		w = &watch{key: key, filter: provider.ForService(selector, key.allow), searched: make(chan struct{})}
+		w = &watch{key: key, filter: upstream.ForService(selector, key.allow), searched: make(chan struct{})}
 		s.watches[key] = w
 		go s.runWatch(w)
 	}
@@ -192,7 +191,7 @@ func (s *Services) keepWatch(w *watch) bool {
 }
 
 // review ends the list of w if it differs from the providers in order. The caller holds watchMu.
-func (s *Services) review(w *watch, order *membership.QueryOrder) {
+func (s *Services) review(w *watch, order *core.QueryOrder) {
 	compared := w.order == order
 	w.order = order
 	if w.list == nil {
@@ -202,7 +201,7 @@ func (s *Services) review(w *watch, order *membership.QueryOrder) {
 	current := !s.Life.Stopped.Reached() && order.Membership() == nil
 	if current && !compared {
 		servers, complete := s.providersIn(w.filter, order)
-		current = complete == w.list.Complete && slices.EqualFunc(servers, w.list.Servers, membership.Server.Same)
+		current = complete == w.list.Complete && slices.EqualFunc(servers, w.list.Servers, core.Server.Same)
 	}
 	if !current {
 		close(w.list.Changed)
@@ -212,10 +211,10 @@ func (s *Services) review(w *watch, order *membership.QueryOrder) {
 }
 
 // providersIn returns the servers in order that pass the filter, and whether there can be no others.
-func (s *Services) providersIn(f provider.Filter, order *membership.QueryOrder) (providers []membership.Server, complete bool) {
+func (s *Services) providersIn(f upstream.Filter, order *core.QueryOrder) (providers []core.Server, complete bool) {
 	servers, complete := order.Servers()
-	return lists.Filter(servers, func(server membership.Server) bool {
-		place := provider.PlaceOf(server.Contact)
+	return lists.Filter(servers, func(server core.Server) bool {
+		place := upstream.PlaceOf(server.Contact)
 		return f.Selects(place) && f.Check(place, s.Self.Identify(server.ID, server.Chain)) == 0
 	}), complete
 }

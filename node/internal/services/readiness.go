@@ -5,12 +5,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
-	"github.com/g2g-net/g2g/node/internal/call/readiness"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/transport"
+	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -19,17 +18,17 @@ const pollEvery = time.Second
 
 // probesOf returns a probe for each registered service, or none if the program has no health server. Health and
 // reflection get no probe, so that callers can find out why the other services are withdrawn.
-func probesOf(registered transport.Services, log *slog.Logger) map[string]*readiness.Probe {
+func probesOf(registered transport.Services, log *slog.Logger) map[string]*inflight.ReadinessProbe {
 	server := registered.Health()
 	if server == nil {
 		return nil
 	}
 
-	recoverer := panics.New(log)
-	probes := map[string]*readiness.Probe{}
+	recoverer := base.NewRecoverer(log)
+	probes := map[string]*inflight.ReadinessProbe{}
 	for _, name := range registered.Names() {
-		if !provider.Auxiliary(name) {
-			probes[name] = readiness.New(server, name, recoverer)
+		if !upstream.Auxiliary(name) {
+			probes[name] = inflight.NewReadinessProbe(server, name, recoverer)
 		}
 	}
 	return probes
@@ -44,13 +43,13 @@ func (s *Services) WatchReadiness(ctx context.Context) {
 		go func() {
 			s.poll(name, probe)
 			polled <- struct{}{}
-			for chans.Sleep(s.Life.Context(), pollEvery) && !s.inClientMode() {
+			for base.Sleep(s.Life.Context(), pollEvery) && !s.inClientMode() {
 				s.poll(name, probe)
 			}
 		}()
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, readiness.PollTimeout)
+	ctx, cancel := context.WithTimeout(ctx, inflight.ReadinessTimeout)
 	defer cancel()
 	for range s.Probes {
 		select {
@@ -68,7 +67,7 @@ func (s *Services) inClientMode() bool {
 }
 
 // poll checks a registered service. If its readiness has changed, poll emits an event and has the change advertised.
-func (s *Services) poll(service string, probe *readiness.Probe) {
+func (s *Services) poll(service string, probe *inflight.ReadinessProbe) {
 	changed := probe.Poll(s.Life.Context())
 	if !changed || s.Life.Context().Err() != nil {
 		return

@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/audit"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -33,7 +32,7 @@ func (r resumer) Paths(ctx context.Context, id pki.ID) []string {
 func (r resumer) CatchUp(ctx context.Context, afterAbsence bool) error {
 	self := r.services.Self
 	if afterAbsence && !r.services.Life.Stopping.Reached() {
-		err := self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
+		err := self.Await(ctx, core.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
 			m.NoteContact(now)
 			return m.CaughtUp(now)
 		})
@@ -54,7 +53,7 @@ func (r resumer) Resumed(caller pki.Chain, from net.Addr, silence time.Duration)
 }
 
 // waitingSessions describes the calls that wait for a path to their peer, the longest wait first.
-func (s *Services) waitingSessions() (list []report.WaitingSessions) {
+func (s *Services) waitingSessions() (list []core.WaitingSessions) {
 	m := s.Self.Member()
 	if m == nil {
 		return nil
@@ -65,7 +64,7 @@ func (s *Services) waitingSessions() (list []report.WaitingSessions) {
 			side = inflight.Server
 		}
 		for _, service := range slices.Sorted(maps.Keys(w.Calls)) {
-			list = append(list, report.WaitingSessions{
+			list = append(list, core.WaitingSessions{
 				Peer: w.Peer, Name: s.NameOf(w.Peer), Side: side.String(), Service: service, Sessions: w.Calls[service], Since: w.Since, Until: w.Until,
 			})
 		}

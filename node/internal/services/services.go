@@ -2,7 +2,7 @@
 // to local backends, forwards to other members, and their allow lists. It decides what the member
 // record advertises, including the health of backends, and gives callers the members to choose from.
 //
-// It must not carry calls, which packages proxy and balancer do, or check an allow list for a call,
+// It must not carry calls, which packages proxy and upstream do, or check an allow list for a call,
 // which package inflight does. It must not import another subsystem.
 package services
 
@@ -20,18 +20,13 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/call/readiness"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/driver"
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
-	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
-	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/internal/wire"
@@ -40,14 +35,14 @@ import (
 
 // Config lists what Services needs.
 type Config struct {
-	Loop     *driver.Loop
-	Life     *lifecycle.Life
-	Self     *membership.Self
-	Events   *eventlog.Log
+	Loop     *core.Loop
+	Life     *core.Life
+	Self     *core.Self
+	Events   *core.EventLog
 	Log      *slog.Logger
 	Settings func() *config.Config
 	Dir      string // the data directory
-	Handover *handover.Set
+	Handover *sockets.Handover
 
 	// These come from the node's Options.
 	Registered *transport.Collector
@@ -60,11 +55,11 @@ type Config struct {
 	DialBackend    transport.Dialer
 	ResolveBackend proxy.Resolver
 
-	// Listeners is [listening.TCP], or nil if DialBackend may use another network than this host's.
-	Listeners func([]netip.AddrPort) (listening.State, netip.AddrPort)
+	// Listeners is [sockets.TCPPresence], or nil if DialBackend may use another network than this host's.
+	Listeners func([]netip.AddrPort) (sockets.Presence, netip.AddrPort)
 
 	// Advertise updates the node's member record.
-	Advertise driver.Operation
+	Advertise core.Operation
 
 	// ListsChanged is called when the allow list of a registered service changes. It must not block.
 	ListsChanged func()
@@ -103,8 +98,8 @@ type Services struct {
 	Config
 	Calls    *inflight.Tracker
 	Limits   transport.Limits
-	Rules    map[string]*inflight.Rule   // of the registered services; changes only during Setup, under mu
-	Probes   map[string]*readiness.Probe // of the registered services that a health server can withdraw; set by EndSetup
+	Rules    map[string]*inflight.Rule           // of the registered services; changes only during Setup, under mu
+	Probes   map[string]*inflight.ReadinessProbe // of the registered services that a health server can withdraw; set by EndSetup
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
@@ -141,11 +136,11 @@ func New(cfg Config) *Services {
 	s.members = newMemberWatch(s)
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 
-	if err := flowctl.Check(); err != nil {
+	if err := grpcx.CheckVersion(); err != nil {
 		s.Log.Warn("unsupported version of grpc-go; upgrade g2g, or build with the version in its go.mod", "error", err)
 	}
 
-	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
+	budget := grpcx.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
 		OwnsHeap: s.Standalone, Trail: s.Events.Trail, Log: s.Log, NameOf: s.NameOf,

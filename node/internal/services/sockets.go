@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/listening"
-	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
+	"github.com/g2g-net/g2g/node/internal/sockets"
 )
 
 // backlogPause is the time between attempts to connect to a Unix socket whose accept queue is full.
@@ -21,7 +19,7 @@ const backlogPause = 10 * time.Millisecond
 
 // listen opens the address of a forward, which is a TCP address or a Unix socket.
 func (s *Services) listen(_, address string) (net.Listener, error) {
-	return sockfile.ListenForward(address, s.Listen)
+	return sockets.ListenForward(address, s.Listen)
 }
 
 // dialBackend connects to the backend of a route. It passes a TCP address to DialBackend, and connects to a Unix
@@ -32,7 +30,7 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 		return s.DialBackend(ctx, address)
 	}
 	for ; ; time.Sleep(backlogPause) {
-		if err := sockfile.CheckBackends(s.Dir, route); err != nil { // a symbolic link may now lead to the admin socket
+		if err := sockets.CheckBackends(s.Dir, route); err != nil { // a symbolic link may now lead to the admin socket
 			return nil, err
 		}
 		if conn, err := new(net.Dialer).DialContext(ctx, "unix", route.Socket()); !errors.Is(err, syscall.EAGAIN) {
@@ -42,22 +40,22 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 }
 
 // findListener implements [proxy.ListenerTable] for the addresses of dialBackend.
-func (s *Services) findListener(ctx context.Context, address string) (listening.State, netip.AddrPort) {
+func (s *Services) findListener(ctx context.Context, address string) (sockets.Presence, netip.AddrPort) {
 	route := config.Passage{Address: address}
 	switch {
 	case route.Socket() == "" && s.Listeners != nil:
 		return s.Listeners(s.ResolveBackend(ctx, address))
-	case route.Socket() != "" && sockfile.CheckBackends(s.Dir, route) == nil:
-		return listening.Unix(route.Socket()), netip.AddrPort{}
+	case route.Socket() != "" && sockets.CheckBackends(s.Dir, route) == nil:
+		return sockets.UnixPresence(route.Socket()), netip.AddrPort{}
 	}
-	return listening.Unknown, netip.AddrPort{}
+	return sockets.PresenceUnknown, netip.AddrPort{}
 }
 
 // CheckMemberAddresses returns an error if a rule asks for member addresses, and the node cannot use them.
 // customDial says whether the program has set Options.Dial, which takes no source address and must not be bypassed.
 func CheckMemberAddresses(cfg config.Config, customDial bool) error {
 	if i := slices.IndexFunc(cfg.Forwards, forMembers); i >= 0 {
-		if err := memberaddr.CheckHost(); err != nil {
+		if err := sockets.CheckMemberAddresses(); err != nil {
 			return fmt.Errorf("forward %q: cannot listen on %s, because %w", cfg.Forwards[i].Service, cfg.Forwards[i].Address, err)
 		}
 	}
@@ -69,7 +67,7 @@ func CheckMemberAddresses(cfg config.Config, customDial bool) error {
 	if customDial {
 		return fmt.Errorf("route %q: member_address cannot be combined with Options.Dial", cfg.Routes[i].Service)
 	}
-	if err := memberaddr.CheckHost(); err != nil {
+	if err := sockets.CheckMemberAddresses(); err != nil {
 		return fmt.Errorf("route %q: remove member_address, because %w", cfg.Routes[i].Service, err)
 	}
 	return nil

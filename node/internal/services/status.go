@@ -3,21 +3,21 @@ package services
 import (
 	"google.golang.org/grpc/codes"
 
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.
-func (s *Services) Describe(p *report.Picture) {
+func (s *Services) Describe(p *core.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	p.Unlisted = Unlisted(s.Settings())
 	for _, r := range s.Routes.Status() {
 		p.Routes = append(p.Routes, s.routeOf(r))
 	}
 	for _, f := range s.Forwards.Status() {
-		p.Forwards = append(p.Forwards, report.Rule{
+		p.Forwards = append(p.Forwards, core.RuleStatus{
 			Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
 			MostlyErrors: f.MostlyErrors,
 		})
@@ -29,18 +29,18 @@ func (s *Services) Describe(p *report.Picture) {
 	}
 }
 
-func (s *Services) routeOf(r proxy.RouteStatus) report.Rule {
+func (s *Services) routeOf(r proxy.RouteStatus) core.RuleStatus {
 	if r.Error != "" && r.Reason == "" && s.sharesMemberPort(r.Passage) {
 		r.Reason = reason.MemberPort
 	}
-	return report.Rule{
+	return core.RuleStatus{
 		Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
 		Reason: r.Reason,
 	}
 }
 
-func serviceStats(s inflight.Stats) report.ServiceStats {
-	out := report.ServiceStats{
+func serviceStats(s inflight.Stats) core.ServiceStats {
+	out := core.ServiceStats{
 		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied, Refused: s.Refused,
 		Errors: map[string]uint64{}, Latency: map[float64]uint64{}, LatencySum: s.LatencySum, MostlyErrors: s.MostlyErrors,
 		BalancedTunnels: s.BalancedTunnels,
@@ -51,7 +51,7 @@ func serviceStats(s inflight.Stats) report.ServiceStats {
 		}
 	}
 	for _, m := range *s.Methods {
-		out.Methods = append(out.Methods, report.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
+		out.Methods = append(out.Methods, core.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
 	}
 	for i, n := range s.Latency {
 		out.Timed += n // the buckets are cumulative

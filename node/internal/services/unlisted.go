@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/text"
 )
 
 // Unlisted returns the routes, forwards and handlers that serve no one because they lack an allow list. Such rules are
 // not an error in a configuration, because a node that refused to start could lock its operator out.
-func Unlisted(c *config.Config) (unlisted []report.Unlisted) {
+func Unlisted(c *config.Config) (unlisted []core.Unlisted) {
 	for _, r := range rulesOf(c) {
 		if !r.hasList {
 			unlisted = append(unlisted, r.Unlisted)
@@ -27,7 +27,7 @@ func CheckListsKept(before, after *config.Config) error {
 	oldRules := rulesOf(before)
 	alreadyUnlisted := Unlisted(before)
 	for _, u := range Unlisted(after) {
-		isSame := func(old report.Unlisted) bool { return old.Rule == u.Rule }
+		isSame := func(old core.Unlisted) bool { return old.Rule == u.Rule }
 		existed := slices.ContainsFunc(oldRules, func(old rule) bool { return isSame(old.Unlisted) })
 		if existed && !slices.ContainsFunc(alreadyUnlisted, isSame) {
 			return fmt.Errorf("%s has lost its allow list; put the list back, or write allow = [] for no one", u.Rule)
@@ -38,19 +38,19 @@ func CheckListsKept(before, after *config.Config) error {
 
 // A rule is a route, a forward or a handler.
 type rule struct {
-	report.Unlisted // how to report the rule if it has no list
-	hasList         bool
+	core.Unlisted // how to report the rule if it has no list
+	hasList       bool
 }
 
 func rulesOf(c *config.Config) (rules []rule) {
 	for _, r := range c.Routes {
-		u := report.Unlisted{Setting: "route", Rule: "the route for " + r.Service, Command: allowCommand("route", r.Service)}
+		u := core.Unlisted{Setting: "route", Rule: "the route for " + r.Service, Command: allowCommand("route", r.Service)}
 		rules = append(rules, rule{u, r.Allow.IsSet()})
 	}
 	for _, f := range c.Forwards {
 		// The address keeps the command from widening the lists of the service's other forwards.
 		command := allowCommand("forward", f.Service) + " --listen " + text.ShellWord(f.Address)
-		u := report.Unlisted{Setting: "forward", Rule: "the forward for " + f.Service + " at " + f.Address, Command: command}
+		u := core.Unlisted{Setting: "forward", Rule: "the forward for " + f.Service + " at " + f.Address, Command: command}
 		rules = append(rules, rule{u, f.Allow.IsSet()})
 	}
 	for i, h := range c.On {
@@ -59,7 +59,7 @@ func rulesOf(c *config.Config) (rules []rule) {
 		if countHandlers(c.On, events) > 1 {
 			command += fmt.Sprintf(" --number %d", countHandlers(c.On[:i+1], events))
 		}
-		u := report.Unlisted{Setting: "on", Rule: "the handler for " + events + " (" + h.Run[0] + ")", Command: command}
+		u := core.Unlisted{Setting: "on", Rule: "the handler for " + events + " (" + h.Run[0] + ")", Command: command}
 		rules = append(rules, rule{u, h.AllowList().IsSet()})
 	}
 	return rules

@@ -1,7 +1,6 @@
 // Package signature computes, encodes and compares data signatures: compact summaries that let two
 // nodes estimate how much their data differs. It must not perform I/O, and has nothing to do with
 // cryptographic signatures, which belong in package pki.
-// This package is not meant for programs to import.
 package signature
 
 import (

@@ -1,7 +1,6 @@
 // Package transfers schedules data replication: it decides which peer a node pulls from, when, and
 // in what batch size. It must not perform I/O or read a clock. The caller runs the transfers and
 // reports their results. MaxBatch must fit the message limit in package transport.
-// This package is not meant for programs to import.
 package transfers
 
 import (

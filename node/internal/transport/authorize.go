@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -142,14 +142,14 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 	open.lastCall.Store(now.UnixNano())
 	member, err := open.verifyMember(a.Source.Trust(), now)
 	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
-		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
+		return nil, grpcx.RefusalStatus(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
 	}
 	if err != nil {
 		// A caller that was evicted, or whose membership expired, is reported to the node.
 		if lostMembership(err) && a.Evicted != nil {
 			a.Evicted(open.claims.Chain)
 		}
-		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
+		return nil, grpcx.RefusalStatus(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
 	}
 	// Join decides from the member record in its request, which also tells the node that the caller still runs.
 	isJoin := rule.Method == gossippb.Gossip_Join_FullMethodName

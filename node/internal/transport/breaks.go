@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/patience"
 )
 
@@ -16,7 +16,7 @@ import (
 // noteFailure records an error of the socket. A reset is reported only once, to a read or to a write.
 func (c *connection) noteFailure(err error, reading bool) {
 	registry := c.registry.Load()
-	if errno.Is(err, syscall.ECONNRESET) {
+	if base.IsErrno(err, syscall.ECONNRESET) {
 		c.wasReset.Store(true)
 		if registry != nil {
 			registry.noteReset()

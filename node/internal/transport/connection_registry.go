@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
-	"github.com/g2g-net/g2g/node/internal/call/drain"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -64,9 +64,9 @@ type Registry struct {
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 	reset  chan struct{}                // see nextReset
 
-	restart  drain.Announcer // see AnnounceRestart
-	stopping atomic.Bool     // see EndHolds
-	refused  atomic.Uint64   // calls
+	restart  inflight.Announcer // see AnnounceRestart
+	stopping atomic.Bool        // see EndHolds
+	refused  atomic.Uint64      // calls
 	traffic  *traffic
 	dials    dialLog
 }

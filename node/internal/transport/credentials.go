@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/g2g-net/g2g/node/internal/call/drain"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/relay"
@@ -199,7 +198,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		secured = open.paced.Load()
 	}
 	if c.calls != nil && open.isMember() { // the notices show which services exist
-		secured = drain.WatchRestart(c.calls.Drains().Wrap(secured), true, open.calls().load.CallerRestarts)
+		secured = inflight.WatchRestart(c.calls.Drains().Wrap(secured), true, open.calls().load.CallerRestarts)
 	}
 	if c.calls == nil && open.isMember() {
 		open.pingable.Store(newPingable(secured))

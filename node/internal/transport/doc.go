@@ -1,7 +1,6 @@
 // Package transport connects nodes using gRPC over mutual TLS (mTLS). It owns the servers, the
 // connection pool, per-method authorization and the limits on unauthenticated clients. It must not
 // make gossip decisions, hold the state machine or access the data directory.
-// This package is not meant for programs to import.
 //
 // Membership decisions are delegated to package pki, and request processing to a [Handler]. A
 // server's TLS handshake rejects only certificates that are malformed, expired, tampered with or

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/memnet"
 	"github.com/g2g-net/g2g/pki"
@@ -38,7 +38,7 @@ func TestSlowPathKeepsOrGetsAConnection(t *testing.T) {
 				var oneWayDelay atomic.Int64
 				delay := func() time.Duration { return time.Duration(oneWayDelay.Load()) }
 				pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-					if !chans.Sleep(ctx, 2*delay()) {
+					if !base.Sleep(ctx, 2*delay()) {
 						return nil, ctx.Err()
 					}
 					return memnet.Slow(testutil.Must(n.host.Dial(context.Background(), address)), delay, delay), nil

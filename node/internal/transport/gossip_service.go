@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -239,8 +239,8 @@ func Rejected(err error) (why string, rejected bool) {
 	if status.Code(err) != codes.PermissionDenied {
 		return "", false
 	}
-	reason, why := refusal.Of(err)
-	return why, reason == refusal.Evicted || reason == refusal.Expired
+	reason, why := grpcx.RefusalOf(err)
+	return why, reason == grpcx.RefusedEvicted || reason == grpcx.RefusedExpired
 }
 
 // Unreached reports whether a call failed for lack of a connection.

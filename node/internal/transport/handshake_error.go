@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -107,5 +107,5 @@ func unfinished(err error) bool { return errors.Is(err, ErrHandshakeTimeout) || 
 // cutOff reports whether an error means that the remote host closed the connection.
 func cutOff(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) ||
-		errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE)
+		base.IsErrno(err, syscall.ECONNRESET) || base.IsErrno(err, syscall.EPIPE)
 }

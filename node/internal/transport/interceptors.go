@@ -9,9 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/readiness"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -23,8 +21,8 @@ type checks struct {
 	authorizer *authorizer
 	recoverer  recoverer
 	traffic    *traffic
-	rule       *inflight.Rule   // of the service
-	readiness  *readiness.Probe // of the service; nil if it is always ready
+	rule       *inflight.Rule           // of the service
+	readiness  *inflight.ReadinessProbe // of the service; nil if it is always ready
 	ownUnary   grpc.UnaryServerInterceptor
 	ownStream  grpc.StreamServerInterceptor
 }
@@ -90,7 +88,7 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			return tracked.call.End(err)
 		}
 
-		tracked.call.Watch(inflight.Request, flowctl.Inbound(ctx))
+		tracked.call.Watch(inflight.Request, grpcx.InboundReader(ctx))
 
 		// Hide the grants header from the application.
 		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
@@ -99,9 +97,9 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			ctx = metadata.NewIncomingContext(ctx, md)
 		}
 
-		tracked.subtype = codec.Subtype(ctx)
+		tracked.subtype = grpcx.Subtype(ctx)
 		tracked.ServerStream = stream
-		tracked.ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
+		tracked.ctx = grpcx.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 
 		tracked.call.Attribute(inflight.ByBackend, true)
 		inflight.MarkHandled(stream)
@@ -123,7 +121,7 @@ type trackedStream struct {
 }
 
 func (s *trackedStream) RecvMsg(m any) error {
-	err := s.ServerStream.RecvMsg(codec.Program{Message: m, Subtype: s.subtype})
+	err := s.ServerStream.RecvMsg(grpcx.ProgramMessage{Message: m, Subtype: s.subtype})
 	if err == nil && s.calls != nil {
 		s.calls.received.Add(sizeOf(m))
 	}
@@ -136,7 +134,7 @@ func (s *trackedStream) SendMsg(m any) error {
 		s.calls.sent.Add(size)
 	}
 	if _, encoded := m.(*grpc.PreparedMsg); !encoded && m != nil { // gRPC sends nil as an empty message
-		m = codec.Program{Message: m, Subtype: s.subtype}
+		m = grpcx.ProgramMessage{Message: m, Subtype: s.subtype}
 	}
 	return s.call.Respond(s.ServerStream, m, int(size)) //nolint:gosec // a size
 }

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -22,7 +22,7 @@ type pingable struct {
 	net.Conn
 	// writing has an element during a write. It is no mutex, because waiting for one stops the clock of testing/synctest.
 	writing chan struct{}
-	out     frames.Scanner
+	out     grpcx.FrameScanner
 	due     bool // a ping waits for the end of a frame
 
 	pinged time.Time // guarded by Registry.mu

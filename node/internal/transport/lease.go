@@ -12,8 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/drain"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -106,7 +105,7 @@ const programIdle = time.Minute
 
 // dialLeased opens the raw connection for a leased slot. The address attributes in ctx identify the peer.
 func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
-	to := attempt.Dialing(ctx) // the handshake rejects a missing ID
+	to := inflight.DialingEndpoint(ctx) // the handshake rejects a missing ID
 	if to.Loopback != nil {
 		return to.Loopback.DialLoopback(ctx)
 	}
@@ -145,7 +144,7 @@ func (c expectedCredentials) Clone() credentials.TransportCredentials { return c
 // ClientHandshake rejects any node but the one expected at the address, and fails if none is
 // expected.
 func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	to := attempt.Dialing(ctx)
+	to := inflight.DialingEndpoint(ctx)
 	if to.Loopback != nil { // the connection does not leave the process
 		return insecure.NewCredentials().ClientHandshake(ctx, name, dialled)
 	}
@@ -158,7 +157,7 @@ func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, d
 	creds := peerCredentials{source: config.Source, registry: config.Registry, pool: c.pool, expected: to.Peer, programs: true, allow: c.allow, owner: to.Owner}
 	conn, info, err := creds.ClientHandshake(ctx, name, dialled)
 	if to.Drains != nil && err == nil {
-		conn = drain.Watch(conn, to.Drains)
+		conn = inflight.WatchDrains(conn, to.Drains)
 	}
 	return conn, info, err
 }

@@ -7,13 +7,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/transfers"
 )
 
 // ownCodec is the option that every call of g2g's own methods needs.
-var ownCodec = grpc.ForceCodecV2(codec.Codec{})
+var ownCodec = grpc.ForceCodecV2(grpcx.Codec{})
 
 // dialOptions returns the base options for outbound connections.
 func dialOptions() []grpc.DialOption {

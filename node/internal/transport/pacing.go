@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/conn/frames"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 )
 
 const (
@@ -47,7 +47,7 @@ type paced struct {
 	confirming // used if the connection is resumable
 
 	// Owned by the reader.
-	in     frames.Scanner
+	in     grpcx.FrameScanner
 	active bool // this end sends receipts
 
 	received atomic.Uint32
@@ -59,7 +59,7 @@ type paced struct {
 	// writing has an element during a write of gRPC or of a receipt. It is no mutex, because waiting for one stops the
 	// clock of testing/synctest.
 	writing chan struct{}
-	out     frames.Scanner
+	out     grpcx.FrameScanner
 	written bool
 
 	mu     sync.Mutex
@@ -70,7 +70,7 @@ type paced struct {
 // the path leads through a relay or proxy. If it does not, pacing starts only when the other end sends a receipt.
 func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced {
 	c := &paced{
-		Conn: conn, began: time.Now(), in: frames.NewScanner(!client), out: frames.NewScanner(client),
+		Conn: conn, began: time.Now(), in: grpcx.NewFrameScanner(!client), out: grpcx.NewFrameScanner(client),
 		session: session, active: indirect, arrived: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 	}
 	c.due.Store(indirect)
@@ -125,7 +125,7 @@ func (c *paced) acknowledged(kind http2.FrameType, frame []byte) {
 	c.asked = false
 	c.window.deliver(time.Now(), r)
 	c.announceReceipt()
-	chans.TrySend(c.arrived, struct{}{})
+	base.TrySend(c.arrived, struct{}{})
 }
 
 // parseReceipt reports whether a frame is a receipt, and returns its fields.
@@ -182,7 +182,7 @@ func (c *paced) Write(b []byte) (int, error) {
 	defer func() { <-c.writing }()
 
 	var head int
-	// The first write stays whole, because package drain relies on that. A receipt can follow it.
+	// The first write stays whole, because inflight.WatchDrains relies on that. A receipt can follow it.
 	first := !c.written
 	c.written = true
 	if !first && (c.due.Load() || c.full()) {

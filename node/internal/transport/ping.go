@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/stopwatch"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -20,7 +19,7 @@ import (
 // Ping handles a ping. If the caller is measuring this node, it also measures the RTT to the
 // caller.
 func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*gossippb.PingResponse, error) {
-	now := stopwatch.Now()
+	now := startStopwatch()
 	member, isMember := MemberFrom(ctx)
 	c, hasConn := ctx.Value(openKey{}).(*connection)
 	if !isMember || !hasConn {
@@ -41,9 +40,9 @@ func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*go
 
 // Ping times one call on conn. The time includes connecting, if that is necessary.
 func Ping(ctx context.Context, conn grpc.ClientConnInterface) (time.Duration, error) {
-	began := stopwatch.Now()
+	began := startStopwatch()
 	_, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{})
-	return stopwatch.Since(began), err
+	return elapsedSince(began), err
 }
 
 // ExchangeLost exchanges the lists of lost direct connections with a peer in one ping, so that each node closes the
@@ -69,13 +68,13 @@ func (p *Pool) ExchangeLost(ctx context.Context, id pki.ID, paths []string) erro
 type pings struct {
 	mu     sync.Mutex
 	number uint64
-	sent   stopwatch.Reading
+	sent   stopwatch
 	rtts   []time.Duration
 }
 
 // next records a ping that echoes echo and will be answered with number. It returns the samples
 // whenever it has collected latency.Enough of them.
-func (p *pings) next(now stopwatch.Reading, echo, number uint64) (rtts []time.Duration) {
+func (p *pings) next(now stopwatch, echo, number uint64) (rtts []time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if echo == 0 || echo != p.number { // the first ping of a measurement
@@ -88,6 +87,6 @@ func (p *pings) next(now stopwatch.Reading, echo, number uint64) (rtts []time.Du
 		p.rtts = nil
 	}
 	p.number = number
-	p.sent = stopwatch.Now()
+	p.sent = startStopwatch()
 	return rtts
 }

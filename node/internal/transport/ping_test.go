@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/stopwatch"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -19,7 +18,7 @@ func TestPingsMeasureCallerRTT(t *testing.T) {
 		// ping waits for the given time, and then receives a ping that echoes echo and is answered with number.
 		ping := func(after time.Duration, echo, number uint64) {
 			advance(after)
-			if rtts := p.next(stopwatch.Now(), echo, number); rtts != nil {
+			if rtts := p.next(startStopwatch(), echo, number); rtts != nil {
 				measured = append(measured, rtts...)
 				if len(rtts) != latency.Enough {
 					t.Errorf("got a batch of %d RTTs, want %d", len(rtts), latency.Enough)

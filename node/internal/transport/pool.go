@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/relay"
@@ -74,7 +74,7 @@ type PoolConfig struct {
 	Watch  stats.Handler
 	Limits Limits
 	// Budget sizes the windows of the calls of applications. Nil selects one of the default size.
-	Budget *flowctl.Budget
+	Budget *grpcx.Budget
 	// Grants, if set, returns the grants to present with the calls on a Channel.
 	Grants func() []byte
 	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
@@ -117,7 +117,7 @@ func newPooled(addresses []string) *pooled {
 // NewPool returns an empty pool.
 func NewPool(c PoolConfig) *Pool {
 	c.Limits = c.Limits.withDefaults()
-	c.Budget = cmp.Or(c.Budget, flowctl.NewBudget(0))
+	c.Budget = cmp.Or(c.Budget, grpcx.NewBudget(0))
 	return &Pool{config: c, peers: make(map[pki.ID]*pooled)}
 }
 

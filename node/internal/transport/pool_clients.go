@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -206,7 +206,7 @@ func (c *Channel) Reconnect(ctx context.Context, since time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	for conn.GetState() == connectivity.TransientFailure {
-		if !c.pool.redialSince(c.id, c.use, since) || !chans.Sleep(ctx, redialPoll) {
+		if !c.pool.redialSince(c.id, c.use, since) || !base.Sleep(ctx, redialPoll) {
 			return false
 		}
 	}

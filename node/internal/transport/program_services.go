@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/readiness"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -98,9 +97,9 @@ func (s Services) Names() []string {
 
 // Health returns the application's health server, which can be called without its interceptors. It returns nil if
 // there is none, or if its implementation does not use gRPC's own message types.
-func (s Services) Health() readiness.Server {
+func (s Services) Health() inflight.HealthServer {
 	registered := lists.Find(s.list, func(s service) bool { return s.desc.ServiceName == healthpb.Health_ServiceDesc.ServiceName })
-	server, _ := registered.impl.(readiness.Server)
+	server, _ := registered.impl.(inflight.HealthServer)
 	return server
 }
 

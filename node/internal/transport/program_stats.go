@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 )
 
 // programStats passes only the calls of an application's methods to its stats handler, and recovers
@@ -35,9 +35,9 @@ func (p programStats) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	}
 	defer p.recoverer.Catch("Options.StatsHandler", new(error))
 	if in, ok := event.(*stats.InPayload); ok {
-		in.Payload = in.Payload.(codec.Program).Message
+		in.Payload = in.Payload.(grpcx.ProgramMessage).Message
 	} else if out, ok := event.(*stats.OutPayload); ok {
-		if m, ok := out.Payload.(codec.Program); ok {
+		if m, ok := out.Payload.(grpcx.ProgramMessage); ok {
 			out.Payload = m.Message
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -57,8 +57,8 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 
 	deadline := time.Now().Add(r.Budget + queryGrace)
 	isNew := false
-	var sends interim.Queue
-	ctx := interim.With(stream.Context(), func(answers []fanout.Answer) {
+	var sends base.SendQueue
+	ctx := base.WithInterim(stream.Context(), func(answers []fanout.Answer) {
 		sends.Add(func() error { return sendInterim(stream, answers) })
 	})
 
@@ -192,7 +192,7 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 func (p *Pool) gatherAnswers(
 	ctx context.Context, to pki.ID, stream grpc.ServerStreamingClient[gossippb.QueryResponse], r engine.Request,
 ) (engine.Response, error) {
-	_, report := interim.Take[engine.Response](ctx)
+	_, report := base.TakeInterim[engine.Response](ctx)
 	answers := r.Gather()
 	afterFull, warmed := false, false
 	reports := 0

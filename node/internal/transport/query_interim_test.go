@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/base/interim"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -32,7 +32,7 @@ func (s *interimStream) Recv() (*gossippb.QueryResponse, error) {
 func TestInterimReportsAreLimited(t *testing.T) {
 	const parts = maxParts - 1
 	reports := 0
-	ctx := interim.With(t.Context(), func(engine.Response) { reports++ })
+	ctx := base.WithInterim(t.Context(), func(engine.Response) { reports++ })
 	r, err := new(Pool).gatherAnswers(ctx, pki.ID{1}, &interimStream{left: parts}, engine.Request{Room: engine.MaxRoom})
 	if err != nil || len(r.Answers) != parts {
 		t.Errorf("got %d answers and %v, want %d", len(r.Answers), err, parts)

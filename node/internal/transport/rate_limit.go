@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // Limits on registrations. An address is one IPv4 address or IPv6 /64, as at the gate.
@@ -91,7 +91,7 @@ func (l *limiter) admitAnonymous(ctx context.Context, rule Rule, open *connectio
 func atMost(n int) grpc.StreamServerInterceptor {
 	slots := make(chan struct{}, n)
 	return func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		if !chans.TrySend(slots, struct{}{}) {
+		if !base.TrySend(slots, struct{}{}) {
 			return status.Error(codes.ResourceExhausted, "refused "+info.FullMethod+": too many run at once, try again in a second")
 		}
 		defer func() { <-slots }()

@@ -6,11 +6,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // recoverer turns a handler's panic into an error, so that a peer's input cannot crash the node.
-type recoverer struct{ *panics.Recoverer }
+type recoverer struct{ *base.Recoverer }
 
 func (r recoverer) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (_ any, err error) {
 	defer r.Catch(info.FullMethod, &err)

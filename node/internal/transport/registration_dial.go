@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,7 +54,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 		_ = raw.Close()
 		// Only a gossip port that is not shared requires a client certificate. Its TLS alert arrives after the
 		// client's handshake has ended, and Read returns that alert again.
-		if _, alert := conn.Read(make([]byte, 1)); libtext.CertificateRequired(alert) {
+		if _, alert := conn.Read(make([]byte, 1)); base.CertificateRequired(alert) {
 			err = ErrGossipPort
 		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/relay"
@@ -117,7 +117,7 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 			// tried. A restart is no failure, however soon it follows the last one.
 			mayRetry := Unreached(err) && (current == first || time.Since(current.opened) >= relayCheck)
 			if mayRetry || relayRestarts(err) {
-				chans.Sleep(ctx, time.Until(current.opened.Add(reopenSpacing)))
+				base.Sleep(ctx, time.Until(current.opened.Add(reopenSpacing)))
 				current, err = l.open(ctx)
 			}
 		case <-ticker.C:
@@ -216,7 +216,7 @@ func (l *RelayLink) receive(stream gossippb.Gossip_RelayClient, from relayConn, 
 			return err
 		}
 		if throttled.Swap(resp.GetThrottled()) != resp.GetThrottled() {
-			chans.TrySend(changed, struct{}{})
+			base.TrySend(changed, struct{}{})
 		}
 		l.queue(resp, from)
 	}
@@ -292,7 +292,7 @@ func (l *RelayLink) queue(resp *gossippb.RelayResponse, from relayConn) {
 	}
 	caller, _ := netip.AddrFromSlice(resp.GetCaller()) // invalid if the relay itself is calling
 	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller), Port: uint16(resp.GetCallerPort() & math.MaxUint16)}
-	chans.TrySend(l.pickups, pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)})
+	base.TrySend(l.pickups, pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)})
 }
 
 // pickUpAll picks up the queued connections, at most maxPickups at a time, until ctx ends.

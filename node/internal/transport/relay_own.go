@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -70,7 +70,7 @@ func (p *Pool) yieldToOwnLink(ctx context.Context, id pki.ID) error {
 	}
 	dials, _ := p.config.Registry.Dials(id)
 	if time.Since(dials.Failures[own].At) >= ownLinkDoubt {
-		chans.Sleep(ctx, ownLinkLead)
+		base.Sleep(ctx, ownLinkLead)
 	}
 	return ctx.Err()
 }

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // watched is a raw connection that reports when the remote host closes it. A running peer ends TLS
@@ -57,5 +57,5 @@ func isRefused(err error) bool {
 	if all, ok := errors.AsType[failures](err); ok {
 		return !slices.ContainsFunc(all, func(err error) bool { return !isRefused(err) })
 	}
-	return errno.Is(err, syscall.ECONNREFUSED)
+	return base.IsErrno(err, syscall.ECONNREFUSED)
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/g2g-net/g2g/node/internal/call/drain"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // AnnounceRestart tells the providers that this node calls that their tunnels must pause. It does not block.
@@ -25,5 +25,5 @@ func (r *Registry) PeerRestarts(stream context.Context) context.Context {
 func (r *Registry) withRestartNotices(conn net.Conn, open *connection) net.Conn {
 	ctx, restarts := context.WithCancel(context.Background())
 	open.peerRestarts = ctx
-	return drain.WatchRestart(r.restart.WrapClient(conn), false, restarts)
+	return inflight.WatchRestart(r.restart.WrapClient(conn), false, restarts)
 }

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/resume"
@@ -42,7 +42,7 @@ type resumable struct {
 	paced    *paced
 
 	local, remote net.Addr // of the first carrier
-	budget        *flowctl.Budget
+	budget        *grpcx.Budget
 	maxKept       int64
 
 	carrier   atomic.Pointer[carrier] // the latest, even if it has failed

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/resume"
@@ -218,7 +218,7 @@ func TestExpiryFollowsTheNewestCarrier(t *testing.T) {
 // must stay within the limit, and still not stall.
 func TestKeptDataStaysWithinTheBudget(t *testing.T) {
 	const memory, messages = 1 << 20, 200
-	budget := flowctl.NewBudget(memory)
+	budget := grpcx.NewBudget(memory)
 	runResumable(t, &echo{times: messages}, func(p *resumablePair) {
 		_ = p.stream.SendMsg(&wrapperspb.BytesValue{Value: make([]byte, 20<<10)})
 		var most int64
@@ -235,7 +235,7 @@ func TestKeptDataStaysWithinTheBudget(t *testing.T) {
 		}
 
 		p.provider.registry.CloseAll()
-		if got, want := budget.RetainLimit(0), flowctl.NewBudget(memory).RetainLimit(0); got != want {
+		if got, want := budget.RetainLimit(0), grpcx.NewBudget(memory).RetainLimit(0); got != want {
 			p.t.Errorf("after the connection has ended, the limit is %d, want %d", got, want)
 		}
 	}, func(c *ServerConfig) { c.Calls = inflight.NewTracker(inflight.Config{Budget: budget}) })

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/peer"
 
-	"github.com/g2g-net/g2g/node/internal/base/stopwatch"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -46,9 +45,9 @@ func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count
 func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Duration, connID string, number uint64, err error) {
 	var remotePeer peer.Peer
 	client := gossippb.NewGossipClient(conn)
-	began := stopwatch.Now()
+	began := startStopwatch()
 	resp, err := client.Ping(ctx, &gossippb.PingRequest{Echo: echo}, grpc.Peer(&remotePeer))
-	rtt = stopwatch.Since(began)
+	rtt = elapsedSince(began)
 	if err == nil && remotePeer.LocalAddr != nil && remotePeer.Addr != nil {
 		connID = remotePeer.LocalAddr.String() + " " + remotePeer.Addr.String()
 	}

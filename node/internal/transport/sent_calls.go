@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -16,11 +15,11 @@ type sentCalls struct {
 	mu          sync.Mutex
 	open        int
 	last        time.Time            // when the latest began
-	restartable map[*sentCall]func() // those that can be asked to restart; see attempt.Attempt.Restart
+	restartable map[*sentCall]func() // those that can be asked to restart; see inflight.Attempt.Restart
 }
 
 func (s *sentCalls) begin(call *sentCall) {
-	a := attempt.FromContext(call)
+	a := inflight.AttemptFrom(call)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open++
@@ -110,7 +109,7 @@ func (h callCounter) HandleRPC(ctx context.Context, event stats.RPCStats) {
 
 // noteHold gives the connection of a call the hold that the provider has stated, if the call has asked for it.
 func (h callCounter) noteHold(ctx context.Context, stated string) {
-	if a := attempt.FromContext(ctx); a == nil || !a.Holdable {
+	if a := inflight.AttemptFrom(ctx); a == nil || !a.Holdable {
 		return
 	}
 

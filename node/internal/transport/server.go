@@ -11,9 +11,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/panics"
-	"github.com/g2g-net/g2g/node/internal/call/readiness"
-	"github.com/g2g-net/g2g/node/internal/conn/codec"
+	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
@@ -80,7 +79,7 @@ type ServerConfig struct {
 	Calls *inflight.Tracker
 	Rules map[string]*inflight.Rule
 	// Probes holds the readiness check of each of the Services; one without a probe is always ready.
-	Probes map[string]*readiness.Probe
+	Probes map[string]*inflight.ReadinessProbe
 	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its
 	// membership. It must not block.
 	Evicted func(chain []byte)
@@ -127,7 +126,7 @@ func (c ServerConfig) servesPrograms() bool { return !c.Services.None() || c.Rou
 func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer := newAuthorizer(c)
-	recoverer := recoverer{panics.New(c.Log)}
+	recoverer := recoverer{base.NewRecoverer(c.Log)}
 
 	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge, limits: c.Limits}
 	pingTime, pingTimeout := directKeepaliveTime, keepaliveTimeout
@@ -161,7 +160,7 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 func NewRegistrationServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer := newAuthorizer(c)
-	recoverer := recoverer{panics.New(c.Log)}
+	recoverer := recoverer{base.NewRecoverer(c.Log)}
 	authorizer.admit = newLimiter().admitAnonymous
 	return grpc.NewServer(append(commonOptions(),
 		grpc.Creds(serverCredentials{source: c.Source, registry: c.Registry, port: portRegistration}),
@@ -221,7 +220,7 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 // commonOptions returns the base options of the gossip server and the registration server.
 func commonOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.ForceServerCodecV2(codec.Codec{}),
+		grpc.ForceServerCodecV2(grpcx.Codec{}),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxSendMsgSize(MaxMessage),
 		grpc.MaxHeaderListSize(maxHeaders),

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -17,7 +16,7 @@ import (
 
 // An Attempt is one try of a call through a forward.
 type Attempt struct {
-	attempt.Attempt
+	inflight.Attempt
 	call *inflight.Call
 	up   *Upstream
 }
@@ -31,7 +30,7 @@ func (u *Upstream) newAttempt(call *inflight.Call) *Attempt {
 // SharesConnection reports whether the attempt's connection also carries the calls of other services.
 func (a *Attempt) SharesConnection() bool { return a.up.only.Conn != nil }
 
-// Accepts implements [attempt.Forward]. It checks the allow list again, because a reload may have excluded the peer
+// Accepts implements [inflight.Forward]. It checks the allow list again, because a reload may have excluded the peer
 // just before the balancer chose it.
 func (a *Attempt) Accepts(peer pki.ID) bool {
 	chain := a.up.only.Chain
@@ -41,7 +40,7 @@ func (a *Attempt) Accepts(peer pki.ID) bool {
 	return a.call.SetVerifiedPeer(peer, chain) == nil
 }
 
-// PathWorks implements [attempt.Forward]. It clears the remembered failure.
+// PathWorks implements [inflight.Forward]. It clears the remembered failure.
 func (a *Attempt) PathWorks() {
 	if a.up.failure.Load() != nil { // spares most calls an atomic write
 		a.up.failure.Store(nil)

@@ -8,9 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -39,7 +38,7 @@ func (u *Upstream) Check(ctx context.Context) []health.Check {
 
 // test tests the path to each provider concurrently. It returns nil if ctx ends first.
 func (u *Upstream) test(ctx context.Context, origin Origin) []health.Check {
-	if u.Name() == provider.AnyService {
+	if u.Name() == AnyService {
 		return []health.Check{{Time: time.Now(), Message: "the rule is for every service; test one with g2g why SERVICE"}}
 	}
 
@@ -48,7 +47,7 @@ func (u *Upstream) test(ctx context.Context, origin Origin) []health.Check {
 			defer conn.Close()
 			searching, cancel := context.WithTimeout(ctx, searchTime)
 			defer cancel()
-			attempt.AwaitConnection(searching, conn)
+			inflight.AwaitConnection(searching, conn)
 		}
 	}
 
@@ -74,7 +73,7 @@ func (u *Upstream) test(ctx context.Context, origin Origin) []health.Check {
 
 // probe tests the path to one provider over a new connection.
 func (u *Upstream) probe(ctx context.Context, p gossip.Place, origin Origin) health.Check {
-	a := new(attempt.Attempt)
+	a := new(inflight.Attempt)
 	err := u.sendProbe(ctx, p, a, origin)
 	if !a.Handed() { // the provider may have withdrawn the service since the survey
 		_, checks := u.survey(nil)
@@ -97,7 +96,7 @@ func (u *Upstream) probe(ctx context.Context, p gossip.Place, origin Origin) hea
 }
 
 // sendProbe tests the path to p over a new connection, and returns nil if the provider accepts the test.
-func (u *Upstream) sendProbe(ctx context.Context, p gossip.Place, a *attempt.Attempt, origin Origin) error {
+func (u *Upstream) sendProbe(ctx context.Context, p gossip.Place, a *inflight.Attempt, origin Origin) error {
 	only := u.selection(ForTest)
 	only.Searches = nil
 	only.Filter.Peer = p.ID
@@ -110,8 +109,8 @@ func (u *Upstream) sendProbe(ctx context.Context, p gossip.Place, a *attempt.Att
 }
 
 // sendProbeOver is like sendProbe for an existing connection.
-func (u *Upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, a *attempt.Attempt, origin Origin) error {
+func (u *Upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, a *inflight.Attempt, origin Origin) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
-	return u.config.Probe(attempt.NewContext(ctx, a), conn, u.Name(), u.filter.Protocol, origin)
+	return u.config.Probe(inflight.WithAttempt(ctx, a), conn, u.Name(), u.filter.Protocol, origin)
 }

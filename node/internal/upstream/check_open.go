@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -70,7 +70,7 @@ func (u *Upstream) openConn() *grpc.ClientConn {
 func (u *Upstream) worksOver(ctx context.Context, conn *grpc.ClientConn, id pki.ID, providers []pki.ID, origin Origin) bool {
 	// The balancer avoids the providers that have refused a call, but still picks one of them if it has no other.
 	others := slices.DeleteFunc(slices.Clone(providers), func(other pki.ID) bool { return other == id })
-	a := &attempt.Attempt{Refused: others, Test: true}
+	a := &inflight.Attempt{Refused: others, Test: true}
 	err := u.sendProbeOver(ctx, conn, a, origin)
 	return err == nil && a.Peer() == id
 }

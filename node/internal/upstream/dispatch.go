@@ -9,8 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -42,7 +41,7 @@ func (h *Holder) Dispatch(ctx context.Context, rule *inflight.Rule, call *inflig
 		case !u.Wait || status.Code(err) == codes.PermissionDenied:
 			return u.denialOr(err, rule, call)
 		}
-		chans.Sleep(ctx, pause)
+		base.Sleep(ctx, pause)
 	}
 }
 
@@ -101,7 +100,7 @@ func (u *Upstream) offerToMember(call *inflight.Call, try Try) (again bool, err 
 
 // offerToEach is Offer on the load-balanced connection. It also returns the last attempt.
 func (u *Upstream) offerToEach(ctx context.Context, conn *grpc.ClientConn, call *inflight.Call, try Try) (a *Attempt, again bool, err error) {
-	var refused attempt.Refusals
+	var refused inflight.Refusals
 	var refusal error // of the latest provider
 	for {
 		a = u.newAttempt(call)

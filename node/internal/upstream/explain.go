@@ -7,19 +7,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// This file puts the reasons of package provider into words: survey for g2g why, hint for the error of a forward, and
+// This file puts the [Reasons] of a filter into words: survey for g2g why, hint for the error of a forward, and
 // whyNone for that of a program.
 
 // survey returns the providers that can get calls, and a check for each other provider that says why it cannot. It
@@ -33,7 +31,7 @@ func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	for _, p := range known {
 		gone := p.Mode != pki.Server || p.State == view.Left || p.State == view.Evicted
 		if !gone && !slices.ContainsFunc(peers, func(q gossip.Place) bool { return q.ID == p.ID }) {
-			peers = append(peers, provider.PlaceOf(p.Contact))
+			peers = append(peers, PlaceOf(p.Contact))
 			absent[p.ID] = &p.Entry
 		}
 	}
@@ -62,24 +60,24 @@ func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 }
 
 // explain returns the check for a provider that cannot take calls.
-func (u *Upstream) explain(p gossip.Place, chain pki.Chain, reasons provider.Reasons) health.Check {
+func (u *Upstream) explain(p gossip.Place, chain pki.Chain, reasons Reasons) health.Check {
 	switch reasons.First() {
-	case provider.Unsynchronized:
+	case Unsynchronized:
 		return checkOf(p, health.CauseNoProvider, "this node has just started, and is still fetching the grants of roles")
-	case provider.NotListed:
+	case NotListed:
 		c := checkOf(p, health.CauseExcluded, "it is not in the forward's allow list"+u.filter.Allow.Accepts())
 		if roles := u.filter.Allow.Roles(); len(roles) > 0 {
 			c.RolesCommand = u.config.RolesCommand(chain, roles[0])
 		}
 		return c
-	case provider.WrongProtocol:
-		offered := provider.Protocol(u.filter.Offer(p))
+	case WrongProtocol:
+		offered := OfferProtocol(u.filter.Offer(p))
 		c := checkOf(p, health.CauseProtocol, "it provides the service with another protocol: "+offered)
 		c.OfferedProtocol = offered
 		return c
-	case provider.EvictedID:
+	case EvictedID:
 		return checkOf(p, health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
-	case provider.Unhealthy:
+	case Unhealthy:
 		return checkOf(p, health.CauseBackend, "it reports that its backend is unhealthy, or its route is draining")
 	}
 	return checkOf(p, health.CauseNoProvider, "it does not qualify")
@@ -91,7 +89,7 @@ func explainAbsence(p gossip.Place, e *view.Entry) health.Check {
 		// It has been seen since calls to it failed. It may have withdrawn a dead relay.
 		return checkOf(p, health.CauseRelay, "it is running, but cannot be reached directly and has no working relay")
 	}
-	if e.State == view.Dead && e.Reason == stale.Stalled.String() {
+	if e.State == view.Dead && e.Reason == liveness.Stalled.String() {
 		p.Relays = nil // they are not to blame
 		return checkOf(p, health.CauseUnreachable, "the node responds, but is stalled")
 	}
@@ -133,7 +131,7 @@ func (u *Upstream) explainMember(peers []gossip.Place) health.Check {
 
 // explainSplit says why a forward for reflection or health has no provider if its port leads to several servers.
 func (u *Upstream) explainSplit() string {
-	services := lists.Map(u.Providers().Siblings, func(f provider.Filter) string { return f.Selector.Service })
+	services := lists.Map(u.Providers().Siblings, func(f Filter) string { return f.Selector.Service })
 	return "no provider has all services of the port: " + inflight.Truncate(strings.Join(services, ", "), 200)
 }
 
@@ -153,9 +151,9 @@ func (u *Upstream) hint() string {
 	for p, reasons := range providers.Offering {
 		hasProvider = hasProvider || u.isMeant(reasons)
 		switch reasons.First() {
-		case provider.Unhealthy:
+		case Unhealthy:
 			return fmt.Sprintf(" (the backend behind %s is unhealthy)", p.Name)
-		case provider.WrongProtocol:
+		case WrongProtocol:
 			hint = cmp.Or(hint, fmt.Sprintf(" (%s routes it with another protocol)", p.Name))
 		}
 	}
@@ -176,14 +174,14 @@ func (u *Upstream) hint() string {
 }
 
 // isMeant reports whether an explanation may blame a member that has these reasons.
-func (u *Upstream) isMeant(reasons provider.Reasons) bool {
-	askedForOthers := u.named && reasons.Has(provider.NotListed)
-	return !reasons.Has(provider.NotMeant) && !askedForOthers
+func (u *Upstream) isMeant(reasons Reasons) bool {
+	askedForOthers := u.named && reasons.Has(NotListed)
+	return !reasons.Has(NotMeant) && !askedForOthers
 }
 
 // whyNone explains why a program's connection has no provider, if the cause is its allow list.
 // Otherwise, it returns nil.
-func whyNone(t balancer.Target, c provider.Choice) error {
+func whyNone(t Target, c Choice) error {
 	if _, excluded := c.Excluded(); excluded {
 		return fmt.Errorf("no available provider of %s is in the allow list%s", t.Service, c.Allow.Accepts())
 	}
@@ -204,7 +202,7 @@ func (u *Upstream) tags() string {
 
 // unusedOwnRoute returns the node itself if it would be a provider but for the setting local, and perhaps the allow list.
 func (u *Upstream) unusedOwnRoute() (own gossip.Place, ok bool) {
-	if provider.IncludesSelf(u.Passage) || u.Address == "" { // a connection without a rule has no such setting
+	if IncludesSelf(u.Passage) || u.Address == "" { // a connection without a rule has no such setting
 		return gossip.Place{}, false
 	}
 
@@ -215,5 +213,5 @@ func (u *Upstream) unusedOwnRoute() (own gossip.Place, ok bool) {
 	}
 	own = all[0]
 	reasons := u.filter.Check(own, u.config.Calls.Provider(own.ID))
-	return own, reasons&^(provider.NotServing|provider.NotAllowed) == 0
+	return own, reasons&^(NotServing|NotAllowed) == 0
 }

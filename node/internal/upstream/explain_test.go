@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -25,7 +24,7 @@ func randomUpstream(t *testing.T, random *rand.Rand) *Upstream {
 	for i := range byte(4) {
 		p := member(i+1, oneOf(random, "prod", "staging"), oneOf(random, 0, view.OfferTCP)|oneOf(random, 0, view.OfferUnhealthy))
 		p.Offers[0].Name = oneOf(random, "db", "db", "other")
-		p.Offers = append(p.Offers, view.Offer{Name: provider.HealthService, Flags: oneOf(random, 0, view.OfferUnhealthy)})
+		p.Offers = append(p.Offers, view.Offer{Name: HealthService, Flags: oneOf(random, 0, view.OfferUnhealthy)})
 		n.order = append(n.order, p)
 		n.members[p.ID] = allow.Member{EvictedAt: oneOf[int64](random, 0, 0, 1), Unsynchronized: starting}
 	}
@@ -35,7 +34,7 @@ func randomUpstream(t *testing.T, random *rand.Rand) *Upstream {
 		Service: oneOf(random, "db", "db?env=prod"), Address: "127.0.0.1:0", Local: oneOf(random, false, true),
 		Allow: oneOf(random, config.Allow("*"), config.Allow(pki.ID{2}.String(), pki.ID{3}.String(), "role:db")),
 	}
-	return n.upstream(t, oneOf(random, db, config.Passage{Service: provider.HealthService, Address: db.Address, Allow: config.Allow("*")}), db)
+	return n.upstream(t, oneOf(random, db, config.Passage{Service: HealthService, Address: db.Address, Allow: config.Allow("*")}), db)
 }
 
 // The error of a call blames what g2g why puts first, and neither blames a member that the forward is not meant for.
@@ -80,8 +79,8 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 func TestEveryReasonIsExplained(t *testing.T) {
 	u := new(fakeNode).upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
 	general := u.explain(gossip.Place{}, pki.Chain{}, 0).Message
-	for r := provider.NoOffer; r <= provider.Unhealthy; r <<= 1 {
-		if got := u.explain(gossip.Place{}, pki.Chain{}, r).Message; got == general && !r.Has(provider.NotMeant) {
+	for r := NoOffer; r <= Unhealthy; r <<= 1 {
+		if got := u.explain(gossip.Place{}, pki.Chain{}, r).Message; got == general && !r.Has(NotMeant) {
 			t.Errorf("reason %b: got %q, want a specific message", r, got)
 		}
 	}

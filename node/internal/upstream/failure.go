@@ -9,11 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/conn/refusal"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -29,10 +27,10 @@ const (
 func (u *Upstream) Failure() *[]health.Check { return u.failure.Load() }
 
 // causeOf returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
-func (u *Upstream) causeOf(a *attempt.Attempt, err error) health.Cause {
-	refused, _ := refusal.Of(err)
+func (u *Upstream) causeOf(a *inflight.Attempt, err error) health.Cause {
+	refused, _ := grpcx.RefusalOf(err)
 	switch code, unsent := status.Code(err), a.Unsent(); {
-	case refused != refusal.None, code == codes.Unavailable && !a.Heard():
+	case refused != grpcx.NoRefusal, code == codes.Unavailable && !a.Heard():
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
@@ -62,7 +60,7 @@ func (u *Upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 	if cause == health.CauseNoProvider {
 		return checkOf(p, cause, "it has no TCP route named "+u.Name())
 	}
-	c := checkOf(p, cause, libtext.DialError(err))
+	c := checkOf(p, cause, base.DialError(err))
 	if role := inflight.RequiredRole(err); role != "" && cause == health.CauseDenied {
 		c.RolesCommand = u.config.RolesCommand(pki.Chain{}, role)
 	}
@@ -70,7 +68,7 @@ func (u *Upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 }
 
 // noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
-func (u *Upstream) noteCall(a *attempt.Attempt, err error) health.Cause {
+func (u *Upstream) noteCall(a *inflight.Attempt, err error) health.Cause {
 	cause := u.causeOf(a, err)
 	if cause == "" {
 		return cause
@@ -93,7 +91,7 @@ func (u *Upstream) noteCall(a *attempt.Attempt, err error) health.Cause {
 
 // failures returns the checks for a failed attempt. They cover the providers that cannot get calls, and the one that
 // the attempt was sent to. If it was sent to none, they cover every provider.
-func (u *Upstream) failures(a *attempt.Attempt, err error, known []gossip.Peer) []health.Check {
+func (u *Upstream) failures(a *inflight.Attempt, err error, known []gossip.Peer) []health.Check {
 	usable, checks := u.survey(known)
 	for _, p := range usable {
 		if !a.Handed() || a.Peer() == p.ID {
@@ -143,7 +141,7 @@ func (u *Upstream) remember(checks []health.Check) []health.Check {
 // forward that gets no calls. It returns when the upstream is closed.
 func (u *Upstream) retest() {
 	for pause := firstRetest; u.ctx.Err() == nil; {
-		chans.Sleep(u.ctx, pause)
+		base.Sleep(u.ctx, pause)
 		if u.failure.Load() == nil {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {

@@ -4,15 +4,13 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 )
 
 // A Selection describes one load-balanced connection.
 type Selection struct {
-	Target   string // as for package client
-	Filter   provider.Filter
-	Searches []provider.Search // what to look for in a network larger than the view
+	Target   string // as for [ParseTarget]
+	Filter   Filter
+	Searches []Search // what to look for in a network larger than the view
 	Use      Use
 	WithSelf bool // the node's own routes count as providers
 
@@ -34,7 +32,7 @@ const (
 
 // selection describes a connection to the upstream's providers.
 func (u *Upstream) selection(use Use) Selection {
-	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: provider.IncludesSelf(u.Passage)}
+	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: IncludesSelf(u.Passage)}
 	if len(u.filter.Allow.Roles()) > 0 {
 		s.Handshake = func(m allow.Member) error {
 			if u.replaced.Load() { // the new list decides about the remaining calls
@@ -48,7 +46,7 @@ func (u *Upstream) selection(use Use) Selection {
 
 // target returns the gRPC target of the service, with its tag filter and balancing strategy.
 func (u *Upstream) target() string {
-	target := balancer.Scheme + ":///" + u.Service
+	target := Scheme + ":///" + u.Service
 	switch {
 	case u.Pick == "":
 		return target

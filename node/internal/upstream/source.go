@@ -8,12 +8,10 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -24,10 +22,10 @@ const (
 
 // A Node is what a [Source] needs. It holds no caller's filter.
 type Node interface {
-	balancer.Node
+	SourceNode
 
 	// Snapshot is as in [Network].
-	Snapshot(withSelf bool) provider.Snapshot
+	Snapshot(withSelf bool) Snapshot
 
 	// Identify returns what allow lists must know about a member of the snapshot.
 	Identify(pki.ID) allow.Member
@@ -37,56 +35,56 @@ type Node interface {
 
 	// Search keeps members that match the searches in the view until ctx is done. It calls ready once each search
 	// has found one or given up for now.
-	Search(ctx context.Context, searches []provider.Search, ready func())
+	Search(ctx context.Context, searches []Search, ready func())
 
 	// SearchMore makes Search keep more members for a while. It must not block.
-	SearchMore([]provider.Search)
+	SearchMore([]Search)
 
 	// SearchNow looks for one more member for each search, and returns when all have found one or given up.
-	SearchNow(ctx context.Context, searches []provider.Search)
+	SearchNow(ctx context.Context, searches []Search)
 
 	// Measure has the RTTs to the peers measured ahead of others.
 	Measure(ctx context.Context, peers []pki.ID)
 
 	// AddBalancer shows where a balancer's calls go, until remove is called.
-	AddBalancer(t balancer.Target, report func() balance.Report) (remove func())
+	AddBalancer(t Target, report func() balance.Report) (remove func())
 }
 
-// A Source is the [balancer.Source] of a node's connections.
+// A Source is the [ProviderSource] of a node's connections.
 type Source struct {
 	Node
-	target   balancer.Target
-	filter   provider.Filter
-	searches []provider.Search
+	target   Target
+	filter   Filter
+	searches []Search
 	withSelf bool
 	caller   patience.Caller
 	explains bool // no forward adds the reason to the errors of its calls
 }
 
 // ForwardResolver returns the resolver for the connection of an [Upstream].
-func ForwardResolver(n Node, caller patience.Caller, s Selection) balancer.Builder {
-	return func(t balancer.Target) balancer.Source {
+func ForwardResolver(n Node, caller patience.Caller, s Selection) ResolverBuilder {
+	return func(t Target) ProviderSource {
 		return &Source{Node: n, target: t, filter: s.Filter, searches: s.Searches, withSelf: s.WithSelf, caller: caller}
 	}
 }
 
 // ProgramResolver returns the resolver for a program's connections to the providers that a list allows. It serves any
 // target.
-func ProgramResolver(n Node, caller patience.Caller, list config.AllowList) balancer.Builder {
-	return func(t balancer.Target) balancer.Source {
+func ProgramResolver(n Node, caller patience.Caller, list config.AllowList) ResolverBuilder {
+	return func(t Target) ProviderSource {
 		filter := t.Filter(list)
 		return &Source{Node: n, target: t, filter: filter, searches: filter.Searches(), caller: caller, explains: true}
 	}
 }
 
-func (s *Source) choice(withSelf bool) provider.Choice {
-	return provider.Choose(s.filter, s.Snapshot(withSelf), s.Identify)
+func (s *Source) choice(withSelf bool) Choice {
+	return Choose(s.filter, s.Snapshot(withSelf), s.Identify)
 }
 
-// Providers implements [balancer.Source].
-func (s *Source) Providers() balancer.Providers {
+// Providers implements [ProviderSource].
+func (s *Source) Providers() Providers {
 	choice := s.choice(s.withSelf)
-	set := balancer.Providers{Usable: choice.Usable(), Standby: choice.Standby()}
+	set := Providers{Usable: choice.Usable(), Standby: choice.Standby()}
 	if len(set.Usable) > 0 {
 		return set
 	}
@@ -110,13 +108,13 @@ func (s *Source) Providers() balancer.Providers {
 	return set
 }
 
-// Caller implements [balancer.Source].
+// Caller implements [ProviderSource].
 func (s *Source) Caller() patience.Caller { return s.caller }
 
 // balances reports whether the connection can have several providers.
 func (s *Source) balances() bool { return len(s.searches) > 0 && s.filter.Peer.IsZero() }
 
-// Track implements [balancer.Source].
+// Track implements [ProviderSource].
 func (s *Source) Track(report func() balance.Report) (untrack func()) {
 	if !s.balances() {
 		return func() {}
@@ -124,13 +122,13 @@ func (s *Source) Track(report func() balance.Report) (untrack func()) {
 	return s.AddBalancer(s.target, report)
 }
 
-// Widen implements [balancer.Source].
+// Widen implements [ProviderSource].
 func (s *Source) Widen() { s.SearchMore(s.searches) }
 
-// Replace implements [balancer.Source].
+// Replace implements [ProviderSource].
 func (s *Source) Replace(ctx context.Context) { s.SearchNow(ctx, s.searches) }
 
-// Discover implements [balancer.Source]. It also keeps the RTTs to the providers measured.
+// Discover implements [ProviderSource]. It also keeps the RTTs to the providers measured.
 func (s *Source) Discover(ctx context.Context, ready func()) {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
@@ -147,7 +145,7 @@ func (s *Source) keepMeasured(ctx context.Context) {
 		replaced := s.OrderReplaced()
 		places := s.choice(false).Usable() // the node itself needs no measurement to be the nearest
 		if len(places) > 1 {               // otherwise, there is no choice to make
-			places = order.Nearest(places, func(p gossip.Place) int { return p.Rank })
+			places = latency.NearestFirst(places, func(p gossip.Place) int { return p.Rank })
 			s.Measure(ctx, lists.Map(places[:min(len(places), maxMeasured)], func(p gossip.Place) pki.ID { return p.ID }))
 			again = time.After(measureEvery)
 		}

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/balancer"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -15,8 +13,8 @@ import (
 // A balancer gets last resorts only while no provider is usable, and waits only for one that could take its calls.
 func TestSourceListsProviders(t *testing.T) {
 	const app = view.OfferApplication | view.OfferTCP
-	silent := func(p gossip.Place) []provider.LastResort {
-		return []provider.LastResort{{Place: p, Doubt: patience.Doubt{Recent: true}}}
+	silent := func(p gossip.Place) []LastResort {
+		return []LastResort{{Place: p, Doubt: patience.Doubt{Recent: true}}}
 	}
 	for _, c := range []struct {
 		name                string
@@ -38,13 +36,13 @@ func TestSourceListsProviders(t *testing.T) {
 		{name: "the node itself", node: fakeNode{own: new(member(1, "prod", app))}},
 	} {
 		list := config.Allow(pki.ID{1}.String(), pki.ID{2}.String(), pki.ID{3}.String())
-		target := balancer.Target{Service: "db?env=prod", Application: true}
+		target := Target{Service: "db?env=prod", Application: true}
 		got := ProgramResolver(&c.node, patience.Patient, list)(target).Providers()
 
 		if names(got.Usable) != c.usable || names(got.Standby) != c.standby {
 			t.Errorf("%s: got %q and %q on standby, want %q and %q", c.name, names(got.Usable), names(got.Standby), c.usable, c.standby)
 		}
-		if want := (balancer.Doubt{LastResort: c.awaited, Awaited: c.awaited}); got.Doubt != want || (len(c.node.awaited) > 0) != c.awaited {
+		if want := (Doubt{LastResort: c.awaited, Awaited: c.awaited}); got.Doubt != want || (len(c.node.awaited) > 0) != c.awaited {
 			t.Errorf("%s: got %+v and probes of %v, want %+v", c.name, got.Doubt, c.node.awaited, want)
 		}
 		if (got.WhyNone != nil) != c.blamesList {

@@ -1,7 +1,10 @@
-// Package upstream is one caller's side of a service: its providers, its connection to them, and why its path last failed.
-// An [Upstream] offers each call of a forward to one provider after another, and a [Source] feeds a balancer.
+// Package upstream is one caller's side of a service: its providers, its connections to them, and why its path last failed.
 //
-// The package must not decide who qualifies, which package provider does, or carry messages, which package proxy does.
+// A [Filter] decides which members may get the caller's calls, and a [Source] lists them for the gRPC resolver and load
+// balancer in the files balancer_*.go. Those drive package balance, which picks a provider for each call. An [Upstream]
+// offers each call of a forward to one provider after another.
+//
+// The package must not carry messages, which package proxy does, or hold certificates.
 package upstream
 
 import (
@@ -13,8 +16,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -25,7 +26,7 @@ import (
 // A Network is the node as an upstream sees it.
 type Network interface {
 	// Snapshot returns the members now. If withSelf is set and the node is a provider, it comes first.
-	Snapshot(withSelf bool) provider.Snapshot
+	Snapshot(withSelf bool) Snapshot
 
 	// Connect returns a load-balanced connection.
 	Connect(Selection) (*grpc.ClientConn, error)
@@ -50,7 +51,7 @@ type Config struct {
 type Upstream struct {
 	config.Passage
 	config Config
-	filter provider.Filter
+	filter Filter
 	use    Use
 	named  bool   // see Dial
 	only   Member // if it has a connection, that replaces the load-balanced one
@@ -82,7 +83,7 @@ type Member struct {
 
 // New returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.
 func New(c Config, rule config.Passage, portRules []config.Passage) *Upstream {
-	u := &Upstream{Passage: rule, config: c, filter: provider.ForRule(rule, portRules), use: ForCalls, replaced: new(atomic.Bool)}
+	u := &Upstream{Passage: rule, config: c, filter: ForRule(rule, portRules), use: ForCalls, replaced: new(atomic.Bool)}
 	if u.tunnels() {
 		u.use = ForTunnels
 	}
@@ -123,12 +124,12 @@ func (u *Upstream) Narrow(service string, only Member) *Upstream {
 func (u *Upstream) HasOneProvider() bool { return u.only.Conn != nil }
 
 // Filter returns the description of the upstream's providers.
-func (u *Upstream) Filter() provider.Filter { return u.filter }
+func (u *Upstream) Filter() Filter { return u.filter }
 
 // Providers applies the upstream's filter to the members now.
-func (u *Upstream) Providers() provider.Choice {
-	from := u.config.Network.Snapshot(provider.IncludesSelf(u.Passage))
-	return provider.Choose(u.filter, from, u.config.Calls.Provider)
+func (u *Upstream) Providers() Choice {
+	from := u.config.Network.Snapshot(IncludesSelf(u.Passage))
+	return Choose(u.filter, from, u.config.Calls.Provider)
 }
 
 // tunnels reports whether the providers have TCP routes.
@@ -148,7 +149,7 @@ func (u *Upstream) conn() (conn *grpc.ClientConn, err error) {
 // Connect connects to a provider if necessary, and reports whether that succeeded before ctx ended.
 func (u *Upstream) Connect(ctx context.Context) bool {
 	conn, err := u.conn()
-	return err == nil && attempt.AwaitConnection(ctx, conn)
+	return err == nil && inflight.AwaitConnection(ctx, conn)
 }
 
 // Draining returns a context that ends when the settings no longer apply to new calls.

@@ -15,8 +15,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -32,18 +30,18 @@ type fakeNode struct {
 
 	order   []gossip.Place
 	own     *gossip.Place
-	resorts []provider.LastResort
+	resorts []LastResort
 	members map[pki.ID]allow.Member // those with roles or evictions
 	awaited []pki.ID
 }
 
 func (n *fakeNode) Order() []gossip.Place { return n.order }
 func (n *fakeNode) Serving(selector string) []gossip.Place {
-	return provider.Serving(n.order, selector)
+	return Serving(n.order, selector)
 }
-func (n *fakeNode) LastResorts() []provider.LastResort { return n.resorts }
-func (*fakeNode) Absent() []gossip.Place               { return nil }
-func (n *fakeNode) Await(id pki.ID)                    { n.awaited = append(n.awaited, id) }
+func (n *fakeNode) LastResorts() []LastResort { return n.resorts }
+func (*fakeNode) Absent() []gossip.Place      { return nil }
+func (n *fakeNode) Await(id pki.ID)           { n.awaited = append(n.awaited, id) }
 
 func (n *fakeNode) Identify(id pki.ID) allow.Member {
 	m := n.members[id]
@@ -51,9 +49,9 @@ func (n *fakeNode) Identify(id pki.ID) allow.Member {
 	return m
 }
 
-func (n *fakeNode) Snapshot(withSelf bool) provider.Snapshot {
+func (n *fakeNode) Snapshot(withSelf bool) Snapshot {
 	if withSelf && n.own != nil {
-		return provider.WithSelf(n, *n.own)
+		return WithSelf(n, *n.own)
 	}
 	return n
 }
@@ -88,8 +86,8 @@ func names(places []gossip.Place) string {
 
 // answer reports what gRPC would if a peer got the attempt of ctx, and ended it with the given trailers.
 func answer(ctx context.Context, trailer metadata.MD) {
-	attempt.StatsHandler{}.HandleRPC(ctx, &stats.OutHeader{})
-	attempt.StatsHandler{}.HandleRPC(ctx, &stats.InTrailer{Trailer: trailer})
+	inflight.StatsHandler{}.HandleRPC(ctx, &stats.OutHeader{})
+	inflight.StatsHandler{}.HandleRPC(ctx, &stats.InTrailer{Trailer: trailer})
 }
 
 // dispatch makes one call through u.
@@ -117,7 +115,7 @@ func TestFailureLastsUntilAnAnswer(t *testing.T) {
 	err := dispatch(t, u, func(_ grpc.ClientConnInterface, a *Attempt) (bool, error) {
 		tries++
 		a.Picked(n.order[len(a.Refused)].ID)
-		answer(attempt.NewContext(t.Context(), &a.Attempt), metadata.Pairs(inflight.Unsent, "true"))
+		answer(inflight.WithAttempt(t.Context(), &a.Attempt), metadata.Pairs(inflight.Unsent, "true"))
 		return true, status.Error(codes.Unavailable, "no backend")
 	})
 	if failure := u.Failure(); err == nil || tries != 2 || failure == nil || (*failure)[0].Cause != health.CauseBackend {
@@ -125,7 +123,7 @@ func TestFailureLastsUntilAnAnswer(t *testing.T) {
 	}
 
 	err = dispatch(t, u, func(_ grpc.ClientConnInterface, a *Attempt) (bool, error) {
-		answer(attempt.NewContext(t.Context(), &a.Attempt), nil)
+		answer(inflight.WithAttempt(t.Context(), &a.Attempt), nil)
 		return false, nil
 	})
 	if err != nil || u.Failure() != nil {

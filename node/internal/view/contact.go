@@ -1,7 +1,6 @@
 // Package view maintains a node's size-limited table of peers. It owns their member records and
 // heartbeats, the choice of which peer to drop when the table is full, and the digests and deltas
 // that gossip exchanges.
-// This package is not meant for programs to import.
 //
 // The package is part of the state machine, so it must not perform I/O or read a clock, and it is
 // not safe for concurrent use. It verifies heartbeat hash chains but not signatures, which is the

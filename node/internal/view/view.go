@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/testhook"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -82,7 +81,7 @@ func (v *View) Unlist(e *Entry) bool {
 
 // Size sets the limit on server-mode peers, clamped to between MaxServers and MostServers.
 func (v *View) Size(servers int) {
-	if servers <= 0 || !testhook.SmallViews { // only tests may go below MaxServers
+	if servers <= 0 || !SmallViews { // only tests may go below MaxServers
 		servers = max(servers, MaxServers)
 	}
 	v.size = min(servers, MostServers)

@@ -6,16 +6,16 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // An Admission is an admission record as a node reports or stores it.
 type Admission struct {
-	admissions.Record
+	records.Admission
 
-	// These are set in a node's record of itself. See [admissions.Log].
+	// These are set in a node's record of itself. See [records.AdmissionLog].
 	Since        int64
 	RemovalsHash uint64
 }
@@ -39,7 +39,7 @@ func EncodeAdmission(a Admission) []byte {
 // Admission verifies an admission record from a peer. The member record in it may have expired.
 // Known is an admission record that this node has verified before, or zero. If both contain the same
 // member record, no signature is checked.
-func (g *Gate) Admission(body []byte, known admissions.Record) (Admission, error) {
+func (g *Gate) Admission(body []byte, known records.Admission) (Admission, error) {
 	return parseAdmission(body, g.chain, func(e pki.Envelope) (string, pki.Chain, error) {
 		if known.Name != "" && sameEnvelope(known.Signed, e) {
 			return known.Name, known.Chain, nil
@@ -57,7 +57,7 @@ func (g *Gate) Admission(body []byte, known admissions.Record) (Admission, error
 
 // ParseStoredAdmission reads a record from the node's own file, without checking signatures.
 func ParseStoredAdmission(body []byte, genesis pki.Genesis) (Admission, error) {
-	parseChain := func(b []byte) (pki.Chain, error) { return pki.VerifyChainKnowing(b, genesis, admissions.Trusted{}) }
+	parseChain := func(b []byte) (pki.Chain, error) { return pki.VerifyChainKnowing(b, genesis, records.TrustedLinks{}) }
 	return parseAdmission(body, parseChain, func(e pki.Envelope) (string, pki.Chain, error) {
 		var pb gossippb.Contact
 		if proto.Unmarshal(e.Payload, &pb) != nil {
@@ -82,7 +82,7 @@ func parseAdmission(
 		err = errors.New("malformed protobuf payload")
 	case pb.GetSeenMs() < 0 || pb.GetCompleteSinceMs() < 0:
 		err = errors.New("timestamp is before 1970")
-	case len(pb.GetFormerNames()) > admissions.MaxFormer,
+	case len(pb.GetFormerNames()) > records.MaxFormerNames,
 		slices.ContainsFunc(pb.GetFormerNames(), func(name string) bool { return pki.CheckName(name) != nil }):
 		err = errors.New("former names are invalid or too many")
 	case pb.GetContact() == nil:
@@ -100,18 +100,18 @@ func parseAdmission(
 	a.RemovalsHash = pb.GetRemovalsHash()
 	a.Former = pb.GetFormerNames()
 	a.Expected = pb.GetExpected()
-	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Dismissed: pb.GetDismissed(), Since: pb.GetAbsentSinceMs()}
+	a.Absence = records.Absence{Silent: pb.GetSilent(), Dismissed: pb.GetDismissed(), Since: pb.GetAbsentSinceMs()}
 	a.Watched = pb.GetWatched()
 	return a, err
 }
 
 // absenceMessage converts a report about an absent member to protobuf.
-func absenceMessage(r admissions.Report) *gossippb.Absence {
+func absenceMessage(r records.AbsenceReport) *gossippb.Absence {
 	return &gossippb.Absence{Node: r.ID[:], Silent: r.Silent, Dismissed: r.Dismissed, SinceMs: r.Since}
 }
 
 // parseAbsence validates a report about an absent member.
-func parseAbsence(pb *gossippb.Absence) (r admissions.Report, err error) {
+func parseAbsence(pb *gossippb.Absence) (r records.AbsenceReport, err error) {
 	if len(pb.GetNode()) != len(r.ID) || pb.GetSinceMs() <= 0 {
 		return r, errors.New("absence: invalid node ID or timestamp")
 	}

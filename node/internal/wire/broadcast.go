@@ -7,21 +7,21 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // maxBroadcasts limits the broadcasts in one message. Each has more than 200 bytes.
-const maxBroadcasts = broadcasts.MaxBatchBytes / 200
+const maxBroadcasts = records.MaxBroadcastBatchBytes / 200
 
 // broadcasts verifies a list of broadcasts, which must be signed by members.
-func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]broadcasts.Sealed, error) {
+func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]records.SignedBroadcast, error) {
 	return parseAll(list, maxBroadcasts, "broadcasts", g.broadcast)
 }
 
 // broadcast verifies the signature of a broadcast, and that the attached chain admits its sender.
-func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error) {
+func (g *Gate) broadcast(pb *gossippb.Broadcast) (s records.SignedBroadcast, err error) {
 	if s.Statement, err = ParseEnvelope(pb.GetStatement()); err != nil {
 		return s, fmt.Errorf("broadcast: %w", err)
 	}
@@ -50,21 +50,21 @@ func (g *Gate) openBroadcast(e pki.Envelope) (pki.Broadcast, error) {
 	return b, err
 }
 
-func broadcastMessage(s broadcasts.Sealed) *gossippb.Broadcast {
+func broadcastMessage(s records.SignedBroadcast) *gossippb.Broadcast {
 	return &gossippb.Broadcast{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
 }
 
 // EncodeBroadcast encodes a broadcast for a file, as a Broadcast message.
-func EncodeBroadcast(s broadcasts.Sealed) []byte {
+func EncodeBroadcast(s records.SignedBroadcast) []byte {
 	b, _ := proto.Marshal(broadcastMessage(s)) // it has no field that can be invalid
 	return b
 }
 
 // ParseBroadcast decodes and verifies the result of [EncodeBroadcast].
-func (g *Gate) ParseBroadcast(b []byte) (broadcasts.Sealed, error) {
+func (g *Gate) ParseBroadcast(b []byte) (records.SignedBroadcast, error) {
 	var pb gossippb.Broadcast
 	if err := proto.Unmarshal(b, &pb); err != nil {
-		return broadcasts.Sealed{}, fmt.Errorf("broadcast: %w", err)
+		return records.SignedBroadcast{}, fmt.Errorf("broadcast: %w", err)
 	}
 	return g.broadcast(&pb)
 }

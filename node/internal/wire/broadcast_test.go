@@ -5,21 +5,21 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // signBroadcast signs a broadcast and attaches the given chain as the sender's.
-func (nw *testNetwork) signBroadcast(by *pki.Identity, chain pki.Chain, b pki.Broadcast) broadcasts.Sealed {
+func (nw *testNetwork) signBroadcast(by *pki.Identity, chain pki.Chain, b pki.Broadcast) records.SignedBroadcast {
 	b.Sender = by.Key()
-	return broadcasts.Sealed{Broadcast: b, Statement: testutil.Must(b.Seal(by, nw.genesis.Network())), Chain: chain}
+	return records.SignedBroadcast{Broadcast: b, Statement: testutil.Must(b.Seal(by, nw.genesis.Network())), Chain: chain}
 }
 
 // broadcasts returns a maximal broadcast from the server and a minimal one from the client.
-func (nw *testNetwork) broadcasts() []broadcasts.Sealed {
-	return []broadcasts.Sealed{
+func (nw *testNetwork) broadcasts() []records.SignedBroadcast {
+	return []records.SignedBroadcast{
 		nw.signBroadcast(nw.server, nw.serverChain, pki.Broadcast{Number: 1<<64 - 1, Name: "deploy", Payload: bytes.Repeat([]byte{0xff}, pki.MaxBroadcast)}),
 		nw.signBroadcast(nw.client, nw.clientChain, pki.Broadcast{Number: 1, Name: "x", Payload: []byte{}}),
 	}
@@ -43,7 +43,7 @@ func TestForgedBroadcasts(t *testing.T) {
 	badName := good
 	badName.Statement = testutil.Must(nw.server.Seal(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
-		sent broadcasts.Sealed
+		sent records.SignedBroadcast
 		want string
 	}{
 		"no chain":                   {nw.signBroadcast(nw.joiner, pki.Chain{}, b), "broadcast: parse chain: truncated input: 0 bytes left, need 1"},
@@ -57,12 +57,12 @@ func TestForgedBroadcasts(t *testing.T) {
 	} {
 		t.Log(what)
 		// The push has a valid broadcast, followed by the invalid one.
-		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []broadcasts.Sealed{good, c.sent}}})))
+		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []records.SignedBroadcast{good, c.sent}}})))
 		expectError(t, err, "read push: "+c.want)
 	}
 
 	// A push is also refused if it has too many valid broadcasts.
-	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)}})); err == nil {
+	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]records.SignedBroadcast{good}, maxBroadcasts+1)}})); err == nil {
 		t.Error("a push with more than maxBroadcasts broadcasts was accepted")
 	}
 }

@@ -1,5 +1,4 @@
 // Package wire converts between protobuf messages and validated Go values.
-// This package is not meant for programs to import.
 //
 // All network input is untrusted until this package has checked its counts, lengths, addresses,
 // signatures and admission chains. An error rejects the whole message, and no partial value is

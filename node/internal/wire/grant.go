@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -14,11 +13,11 @@ import (
 const maxGrants = records.MaxBatchBytes / 128
 
 // grants verifies a list of grants. The signers are limited as for revocation records.
-func (g *Gate) grants(list []*gossippb.Grant) ([]roles.Signed, error) {
-	return parseAll(list, maxGrants, "grants", func(pb *gossippb.Grant) (roles.Signed, error) {
+func (g *Gate) grants(list []*gossippb.Grant) ([]records.SignedGrant, error) {
+	return parseAll(list, maxGrants, "grants", func(pb *gossippb.Grant) (records.SignedGrant, error) {
 		e, err := ParseEnvelope(pb.GetStatement())
 		if err != nil {
-			return roles.Signed{}, fmt.Errorf("grant: %w", err)
+			return records.SignedGrant{}, fmt.Errorf("grant: %w", err)
 		}
 		return g.grant(e, pb.GetChain())
 	})
@@ -26,22 +25,22 @@ func (g *Gate) grants(list []*gossippb.Grant) ([]roles.Signed, error) {
 
 // grant verifies a signed grant and the encoded admission chain of its signer, which is empty for
 // the founder key.
-func (g *Gate) grant(e pki.Envelope, encodedChain []byte) (s roles.Signed, err error) {
+func (g *Gate) grant(e pki.Envelope, encodedChain []byte) (s records.SignedGrant, err error) {
 	defer reject(&s, &err, "grant")
 	signerChain, err := g.signerChain(encodedChain, e.Key)
 	if err != nil {
 		return s, err
 	}
-	return roles.Open(e, signerChain, g.network)
+	return records.OpenGrant(e, signerChain, g.network)
 }
 
-func grantMessage(s roles.Signed) *gossippb.Grant {
+func grantMessage(s records.SignedGrant) *gossippb.Grant {
 	return &gossippb.Grant{Statement: Envelope(s.Statement), Chain: s.SignerChain.Bytes()}
 }
 
 // EncodeGrant encodes a grant for a file: 1 if it marks a dropped signer and otherwise 0, and then
 // the same fields as in [EncodeRuling].
-func EncodeGrant(s roles.Signed) []byte {
+func EncodeGrant(s records.SignedGrant) []byte {
 	b := []byte{0}
 	if s.Dropped {
 		b[0] = 1
@@ -50,13 +49,13 @@ func EncodeGrant(s roles.Signed) []byte {
 }
 
 // ParseGrant verifies a grant from EncodeGrant as strictly as one from a peer.
-func (g *Gate) ParseGrant(b []byte) (roles.Signed, error) {
+func (g *Gate) ParseGrant(b []byte) (records.SignedGrant, error) {
 	if len(b) == 0 || b[0] > 1 {
-		return roles.Signed{}, errors.New("read grant: invalid first byte")
+		return records.SignedGrant{}, errors.New("read grant: invalid first byte")
 	}
 	e, chain, err := cutEnvelope(b[1:])
 	if err != nil {
-		return roles.Signed{}, fmt.Errorf("read grant: %w", err)
+		return records.SignedGrant{}, fmt.Errorf("read grant: %w", err)
 	}
 	s, err := g.grant(e, chain)
 	s.Dropped = b[0] == 1
@@ -66,11 +65,11 @@ func (g *Gate) ParseGrant(b []byte) (roles.Signed, error) {
 // EncodeOwnGrants returns the grants that give a chain its roles, for a caller to present. Each is
 // an envelope with its length in two bytes. The signers' chains are omitted, because they are
 // prefixes of the caller's chain.
-func EncodeOwnGrants(set *roles.Set, chain pki.Chain) (b []byte) {
+func EncodeOwnGrants(set *records.GrantSet, chain pki.Chain) (b []byte) {
 	result, verdicts := set.Explain(chain)
 	for _, verdict := range verdicts {
 		// A caller without roles presents nothing, and a grant without an effect proves nothing.
-		if !result.Roles.IsZero() && verdict.Effect != (roles.Result{}) {
+		if !result.Roles.IsZero() && verdict.Effect != (records.HeldRoles{}) {
 			b = appendEnvelope(b, verdict.Statement)
 		}
 	}
@@ -78,7 +77,7 @@ func EncodeOwnGrants(set *roles.Set, chain pki.Chain) (b []byte) {
 }
 
 // CallerGrants verifies and returns the grants from EncodeOwnGrants that are newer than those in set.
-func (g *Gate) CallerGrants(b []byte, caller pki.Chain, set *roles.Set) (newer []roles.Signed, err error) {
+func (g *Gate) CallerGrants(b []byte, caller pki.Chain, set *records.GrantSet) (newer []records.SignedGrant, err error) {
 	for count := 0; len(b) > 0; count++ {
 		var e pki.Envelope
 		if e, b, err = cutEnvelope(b); err != nil {

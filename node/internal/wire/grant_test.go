@@ -6,25 +6,24 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
 
 var web = testutil.Must(pki.NewRoles("web"))
 
 // signGrant signs payload as a grant and attaches the given chain as the signer's.
-func (nw *testNetwork) signGrant(signer *pki.Identity, chain pki.Chain, payload []byte) roles.Signed {
+func (nw *testNetwork) signGrant(signer *pki.Identity, chain pki.Chain, payload []byte) records.SignedGrant {
 	network := nw.genesis.Network()
-	return testutil.Must(roles.Open(testutil.Must(signer.Seal(pki.DomainGrant, network, payload)), chain, network))
+	return testutil.Must(records.OpenGrant(testutil.Must(signer.Seal(pki.DomainGrant, network, payload)), chain, network))
 }
 
 // grants returns valid grants. The last has a format that this version does not know.
-func (nw *testNetwork) grants() []roles.Signed {
-	return []roles.Signed{
+func (nw *testNetwork) grants() []records.SignedGrant {
+	return []records.SignedGrant{
 		nw.signGrant(nw.server, nw.serverChain, pki.Grant{Chain: nw.clientRecord.Chain.Hash(), Version: 1, Name: "leaf", Roles: web}.Payload()),
-		nw.signGrant(nw.founder, pki.Chain{}, pki.Grant{Token: pki.TokenID{1}, Version: 1<<64 - 1, Until: 9, MayGrant: roles.All}.Payload()),
+		nw.signGrant(nw.founder, pki.Chain{}, pki.Grant{Token: pki.TokenID{1}, Version: 1<<64 - 1, Until: 9, MayGrant: records.AllRoles}.Payload()),
 		nw.signGrant(nw.founder, pki.Chain{}, []byte{2, 0}),
 	}
 }
@@ -38,14 +37,14 @@ func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	changed.Statement.Payload = bytes.Replace(changed.Statement.Payload, []byte("web"), []byte("dba"), 1)
 	otherDomain.Statement = testutil.Must(nw.server.Seal(pki.DomainRuling, nw.genesis.Network(), payload))
 	malformed.Statement = testutil.Must(nw.server.Seal(pki.DomainGrant, nw.genesis.Network(), payload[:len(payload)-1]))
-	for name, g := range map[string]roles.Signed{
+	for name, g := range map[string]records.SignedGrant{
 		// seededIdentity(9) is not a member.
 		"no chain":         nw.signGrant(seededIdentity(9), pki.Chain{}, payload),
 		"another's chain":  nw.signGrant(seededIdentity(9), nw.serverChain, payload),
 		"may not nominate": nw.signGrant(nw.client, nw.clientRecord.Chain, payload),
 		"changed":          changed, "other domain": otherDomain, "malformed": malformed,
 	} {
-		if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Grants: []roles.Signed{g}}})); err == nil {
+		if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Grants: []records.SignedGrant{g}}})); err == nil {
 			t.Errorf("%s: accepted from a peer", name)
 		}
 		if _, err := nw.gate.ParseGrant(EncodeGrant(g)); err == nil {
@@ -61,7 +60,7 @@ func TestCallerGrants(t *testing.T) {
 	nw := newNetwork()
 	grant := nw.grants()[:1] // the server gives the client the role web
 	chain := nw.clientRecord.Chain
-	set := roles.New(pki.Key{}, rulings.New(pki.Key{}, nil), grant).Set()
+	set := records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, nil), grant).Set()
 	presented := EncodeOwnGrants(set, chain)
 	if got, err := nw.gate.CallerGrants(presented, chain, nil); err != nil || !reflect.DeepEqual(got, grant) {
 		t.Errorf("CallerGrants = %+v, %v; want %+v", got, err, grant)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -174,7 +174,7 @@ func LostRecord(id pki.ID, name string) Record {
 }
 
 // ExpectedRecord is like LostRecord for a member whose last tags are known. Its state is view.Left.
-func ExpectedRecord(a admissions.Record) Record {
+func ExpectedRecord(a records.Admission) Record {
 	var pb gossippb.Contact
 	_ = proto.Unmarshal(a.Signed.Payload, &pb) // it was validated before it was stored
 	r := LostRecord(a.Chain.Subject().ID(), a.Name)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -143,12 +143,12 @@ func FuzzLookup(f *testing.F) {
 func TestAdmissionRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
 	oak := nw.signedServerRecord()
-	signed := admissions.Record{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
+	signed := records.Admission{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
 	// A record with a signed name and one with only a chain both survive a round trip.
-	for _, want := range []admissions.Record{signed, {Chain: oak.Chain, Running: true}} {
-		sent := Admission{Record: want, Since: 3, RemovalsHash: 5}
+	for _, want := range []records.Admission{signed, {Chain: oak.Chain, Running: true}} {
+		sent := Admission{Admission: want, Since: 3, RemovalsHash: 5}
 		body := EncodeAdmission(sent)
-		got, err := NewGate(nw.genesis).Admission(body, admissions.Record{})
+		got, err := NewGate(nw.genesis).Admission(body, records.Admission{})
 		if err != nil || !reflect.DeepEqual(got, sent) {
 			t.Errorf("Admission returned error %v and %+v, want %+v", err, got, sent)
 		}
@@ -168,7 +168,7 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 	testutil.NoError(t, proto.Unmarshal(oak.Sealed.Payload, &pb))
 	pb.Key, pb.Name = keyBytes(outsider.Key()), "laptop"
 	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(outsider, testutil.Must(proto.Marshal(&pb)))))
-	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
+	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Admission: signed}), records.Admission{}); err == nil {
 		t.Errorf("accepted the name %q, which another key signed for the chain", got.Name)
 	}
 }

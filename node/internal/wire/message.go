@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/signature"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -277,7 +277,7 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
 		return m, err
 	}
-	if m.Absences, err = parseAll(pb.GetAbsences(), admissions.MaxReports, "absences", parseAbsence); err != nil {
+	if m.Absences, err = parseAll(pb.GetAbsences(), records.MaxAbsenceReports, "absences", parseAbsence); err != nil {
 		return m, err
 	}
 	if m.Records, err = g.pushedRecords(now, pb); err != nil {

@@ -13,10 +13,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/internal/view"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -42,12 +41,12 @@ func (nw *testNetwork) requests() []gossip.Message {
 			Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)},
 			LeaveNotices: leaveNotices(2), FullLeaves: gossip.MaxFullLeaves,
 			Reached: true, Parted: true, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2},
-			Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}},
+			Absences: []records.AbsenceReport{{ID: oak.ID, Absence: records.Absence{Silent: true, Since: 7}}},
 			Records: gossip.Records{
 				Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants(),
 			},
 		},
-		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
+		gossip.PullRequest{Kind: gossip.Nominations, Versions: []records.NominationVersion{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
 		gossip.HintRequest{Hints: hints(2)},
@@ -77,7 +76,7 @@ func (nw *testNetwork) responses() []gossip.Message {
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{nw.sign(nw.client, nw.clientRecord)}},
 		gossip.ExchangeResponse{LeaveNotices: leaveNotices(9), FullLeaves: time.Second, Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Returning: true, Gives: true, DataHash: 14},
 		gossip.PushResponse{},
-		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: nw.nomination, Sealed: testutil.Must(nw.nomination.Seal(nw.server))}}}},
+		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []records.SignedNomination{{Nomination: nw.nomination, Sealed: testutil.Must(nw.nomination.Seal(nw.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2), LeaveNotices: leaveNotices(1)},
@@ -202,7 +201,7 @@ func TestRequestRefusals(t *testing.T) {
 		"push missing record":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
 		"push heartbeat index":      {&gossippb.PushRequest{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
 		"push mismatched heartbeat": {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
-		"versions":                  {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
+		"versions":                  {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, records.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
 		"token ID":                  {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
 		"reach":                     {&gossippb.ReachRequest{}, `read reach: address "": missing port`},
 		"reach address":             {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" must be a number from 1 to 65535 without leading zeros`},
@@ -347,7 +346,7 @@ func TestLargestMessagesFit(t *testing.T) {
 	for i := range gossip.MaxBeats {
 		beats = append(beats, gossip.IndexedBeat{Index: i, Beat: view.Beat{Sequence: view.LadderLength, Age: time.Hour}})
 	}
-	versions := make([]tokens.Version, tokens.MaxNominations)
+	versions := make([]records.NominationVersion, records.MaxNominations)
 	for i := range versions {
 		versions[i].Version = 1<<64 - 1
 	}
@@ -358,7 +357,7 @@ func TestLargestMessagesFit(t *testing.T) {
 	n.For = nw.joiner.ID()
 	n.Version = 1<<64 - 1
 	n.Users = make([]pki.TokenUse, pki.MaxUsers)
-	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(nw.server))}}, tokens.MaxBatch)
+	nominations := slices.Repeat([]records.SignedNomination{{Sealed: testutil.Must(n.Seal(nw.server))}}, records.MaxNominationBatch)
 	notices := leaveNotices(gossip.MaxLeaveNotices)
 	claim, _ := nw.validClaim()
 	longestAddress := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"

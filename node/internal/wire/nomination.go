@@ -3,15 +3,15 @@ package wire
 import (
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// nominations verifies the signatures and fields of a list of nominations. Package tokens checks
+// nominations verifies the signatures and fields of a list of nominations. Package records checks
 // whether their signers may nominate.
-func (g *Gate) nominations(list []*gossippb.Envelope) ([]tokens.Sealed, error) {
-	return parseAll(list, tokens.MaxBatch, "nominations", func(pb *gossippb.Envelope) (n tokens.Sealed, err error) {
+func (g *Gate) nominations(list []*gossippb.Envelope) ([]records.SignedNomination, error) {
+	return parseAll(list, records.MaxNominationBatch, "nominations", func(pb *gossippb.Envelope) (n records.SignedNomination, err error) {
 		if n.Sealed, err = ParseEnvelope(pb); err == nil {
 			n.Nomination, err = pki.OpenNomination(n.Sealed, g.network)
 		}
@@ -19,20 +19,20 @@ func (g *Gate) nominations(list []*gossippb.Envelope) ([]tokens.Sealed, error) {
 	})
 }
 
-func nominationMessage(n tokens.Sealed) *gossippb.Envelope { return Envelope(n.Sealed) }
+func nominationMessage(n records.SignedNomination) *gossippb.Envelope { return Envelope(n.Sealed) }
 
 // nominationVersions validates the list of nominations that a peer already holds.
-func nominationVersions(list []*gossippb.NominationVersion) ([]tokens.Version, error) {
-	return parseAll(list, tokens.MaxNominations, "nomination versions", parseVersion)
+func nominationVersions(list []*gossippb.NominationVersion) ([]records.NominationVersion, error) {
+	return parseAll(list, records.MaxNominations, "nomination versions", parseVersion)
 }
 
-func parseVersion(pb *gossippb.NominationVersion) (tokens.Version, error) {
+func parseVersion(pb *gossippb.NominationVersion) (records.NominationVersion, error) {
 	if n := len(pb.GetTokenId()); n != len(pki.TokenID{}) {
-		return tokens.Version{}, fmt.Errorf("token ID is %d bytes long, expected %d", n, len(pki.TokenID{}))
+		return records.NominationVersion{}, fmt.Errorf("token ID is %d bytes long, expected %d", n, len(pki.TokenID{}))
 	}
-	return tokens.Version{Token: pki.TokenID(pb.GetTokenId()), Version: pb.GetVersion()}, nil
+	return records.NominationVersion{Token: pki.TokenID(pb.GetTokenId()), Version: pb.GetVersion()}, nil
 }
 
-func versionMessage(v tokens.Version) *gossippb.NominationVersion {
+func versionMessage(v records.NominationVersion) *gossippb.NominationVersion {
 	return &gossippb.NominationVersion{TokenId: v.Token[:], Version: v.Version}
 }

@@ -9,12 +9,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
-	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
@@ -135,25 +132,25 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 	case *gossippb.RulingsRequest:
 		m.Kind, name = gossip.Rulings, "rulings"
 		m.Saved = pb.GetSaved()
-		if m.Held, err = parseHashes(pb.GetHeld(), rulings.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxRevocations); err == nil {
 			m.Offered.Rulings, err = g.rulings(pb.GetOffered())
 		}
 	case *gossippb.RevocationsRequest:
 		m.Kind, name = gossip.Revocations, "certificate revocations"
-		if m.Held, err = parseHashes(pb.GetHeld(), revocations.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxCertRevocations); err == nil {
 			m.Offered.Revocations, err = g.revocations(now, pb.GetOffered())
 		}
 	case *gossippb.GrantsRequest:
 		m.Kind, name = gossip.Grants, "grants"
 		m.Saved = pb.GetSaved()
-		if m.Held, err = parseHashes(pb.GetHeld(), roles.MaxHashes); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxGrantHashes); err == nil {
 			m.Offered.Grants, err = g.grants(pb.GetOffered())
 		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
 		m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
 		m.Hashes[gossip.Grants] = pb.GetGrantsHash()
-		if m.Held, err = parseHashes(pb.GetHeld(), broadcasts.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxBroadcasts); err == nil {
 			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
 		}
 	}

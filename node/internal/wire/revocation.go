@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/trust/revocations"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -32,9 +32,9 @@ func (g *Gate) Revocation(e pki.Envelope) (c *view.Contact, err error) {
 // revocations verifies a list of certificate revocations. It skips, without an error, a record whose
 // chain violates the limits of a standing token or that expires too far in the future by the local
 // clock. See memberRecords for the reason.
-func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []*view.Contact, err error) {
-	if len(list) > revocations.MaxBatch {
-		return nil, fmt.Errorf("too many certificate revocations: %d (maximum %d)", len(list), revocations.MaxBatch)
+func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (revoking []*view.Contact, err error) {
+	if len(list) > records.MaxCertRevocationBatch {
+		return nil, fmt.Errorf("too many certificate revocations: %d (maximum %d)", len(list), records.MaxCertRevocationBatch)
 	}
 	for _, pb := range list {
 		e, err := ParseEnvelope(pb)
@@ -46,8 +46,8 @@ func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []
 		case err != nil:
 			return nil, err
 		case c.NotAfter <= now.Add(MaxContactLife).Unix():
-			records = append(records, c)
+			revoking = append(revoking, c)
 		}
 	}
-	return records, nil
+	return revoking, nil
 }

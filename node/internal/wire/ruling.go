@@ -5,25 +5,25 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // maxRulings limits the revocation records in one message. Each has a Size of more than 160 bytes.
-const maxRulings = rulings.MaxBatchBytes / 160
+const maxRulings = records.MaxRevocationBatchBytes / 160
 
 // rulings verifies a list of revocation records. Each must be signed by the founder key or by a
 // member that may nominate, so that others cannot fill the table.
-func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
-	return parseAll(list, maxRulings, "revocation records", func(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
+func (g *Gate) rulings(list []*gossippb.Ruling) ([]records.SignedRevocation, error) {
+	return parseAll(list, maxRulings, "revocation records", func(pb *gossippb.Ruling) (s records.SignedRevocation, err error) {
 		defer reject(&s, &err, "revocation record")
 		return g.ruling(pb)
 	})
 }
 
 // ruling verifies one revocation record and the admission chain of its signer.
-func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
+func (g *Gate) ruling(pb *gossippb.Ruling) (s records.SignedRevocation, err error) {
 	if s.Statement, err = ParseEnvelope(pb.GetStatement()); err != nil {
 		return s, err
 	}
@@ -55,12 +55,12 @@ func (g *Gate) signerChain(b []byte, key pki.Key) (pki.Chain, error) {
 	return chain, nil
 }
 
-func rulingMessage(s rulings.Sealed) *gossippb.Ruling {
+func rulingMessage(s records.SignedRevocation) *gossippb.Ruling {
 	return &gossippb.Ruling{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
 }
 
 // ParseRuling verifies a record from EncodeRuling as strictly as one from a peer.
-func (g *Gate) ParseRuling(b []byte) (s rulings.Sealed, err error) {
+func (g *Gate) ParseRuling(b []byte) (s records.SignedRevocation, err error) {
 	defer reject(&s, &err, "read revocation record")
 	e, chain, err := cutEnvelope(b)
 	if err != nil {
@@ -71,7 +71,7 @@ func (g *Gate) ParseRuling(b []byte) (s rulings.Sealed, err error) {
 
 // EncodeRuling encodes a revocation record for a file: the envelope's length in two bytes, the
 // envelope, and the signer's chain.
-func EncodeRuling(s rulings.Sealed) []byte {
+func EncodeRuling(s records.SignedRevocation) []byte {
 	return append(appendEnvelope(nil, s.Statement), s.Chain.Bytes()...)
 }
 

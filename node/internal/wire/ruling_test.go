@@ -7,21 +7,21 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // signRevocation signs a revocation record and attaches the given chain as the signer's.
-func (nw *testNetwork) signRevocation(by *pki.Identity, chain pki.Chain, r pki.Ruling) rulings.Sealed {
+func (nw *testNetwork) signRevocation(by *pki.Identity, chain pki.Chain, r pki.Ruling) records.SignedRevocation {
 	r.Sealer = by.Key()
-	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(by, nw.genesis.Network())), Chain: chain}
+	return records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(by, nw.genesis.Network())), Chain: chain}
 }
 
 // rulings returns two revocation records, by a member and by the founder key, that together set the optional fields.
-func (nw *testNetwork) rulings() []rulings.Sealed {
-	return []rulings.Sealed{
+func (nw *testNetwork) rulings() []records.SignedRevocation {
+	return []records.SignedRevocation{
 		nw.signRevocation(nw.server, nw.serverChain, pki.Ruling{Node: nw.client.ID(), Out: true, Version: 1, Name: "leaf", Reason: "stolen", Kept: []pki.ChainPin{{1}, {2}}}),
 		nw.signRevocation(nw.founder, pki.Chain{}, pki.Ruling{Token: pki.TokenID{1}, Version: 1<<64 - 1, Mode: pki.Client, Joins: 8, Until: 9}),
 	}
@@ -45,7 +45,7 @@ func TestUnauthorizedRevocationRecordsAreRefused(t *testing.T) {
 	modified.Statement.Payload = append([]byte(nil), good.Statement.Payload...)
 	modified.Statement.Payload[5] ^= 1
 	for what, c := range map[string]struct {
-		ruling rulings.Sealed
+		ruling records.SignedRevocation
 		want   string
 	}{
 		"no chain":                     {nw.signRevocation(nw.joiner, pki.Chain{}, r), "parse chain: truncated input: 0 bytes left, need 1"},
@@ -59,7 +59,7 @@ func TestUnauthorizedRevocationRecordsAreRefused(t *testing.T) {
 	} {
 		t.Log(what)
 		// A valid record is followed by the invalid one, in a push and in the response to a pull.
-		list := []rulings.Sealed{good, c.ruling}
+		list := []records.SignedRevocation{good, c.ruling}
 		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: list}})))
 		expectError(t, err, "read push: revocation record: "+c.want)
 		_, err = nw.gate.Response(now, roundTrip(t, Encode(gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: list}})), gossip.PullRequest{Kind: gossip.Rulings})
@@ -71,12 +71,12 @@ func TestUnauthorizedRevocationRecordsAreRefused(t *testing.T) {
 func TestTooManyRevocationRecords(t *testing.T) {
 	nw := newNetwork()
 	// Two records for every 200 bytes of a batch exceed maxRulings, which allows one for every 160.
-	many := slices.Repeat(nw.rulings(), rulings.MaxBatchBytes/200)
+	many := slices.Repeat(nw.rulings(), records.MaxRevocationBatchBytes/200)
 	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: many}})); err == nil {
 		t.Errorf("a push with %d revocation records was accepted", len(many))
 	}
 	// A hash has 8 bytes. One list has an incomplete hash, and the other has one too many.
-	for _, size := range []int{7, 8*rulings.Max + 8} {
+	for _, size := range []int{7, 8*records.MaxRevocations + 8} {
 		if _, err := nw.gate.Request(now, &gossippb.RulingsRequest{Held: make([]byte, size)}); err == nil {
 			t.Errorf("a list of hashes of %d bytes was accepted", size)
 		}
@@ -86,10 +86,10 @@ func TestTooManyRevocationRecords(t *testing.T) {
 // The gate accepts every batch that a table produces, even if the records are so short that very many fit.
 func TestBatchOfShortestRevocationRecordsIsAccepted(t *testing.T) {
 	nw := newNetwork()
-	table := rulings.New(pki.Key{}, nil)
+	table := records.NewRevocationTable(pki.Key{}, nil)
 	// The shortest record is about a token, and signed by the founder key, which needs no chain.
 	for i := range 400 {
-		table.Take(now, []rulings.Sealed{nw.signRevocation(nw.founder, pki.Chain{}, pki.Ruling{Token: pki.TokenID{byte(i), byte(i >> 8), 1}, Out: true, Version: 1})})
+		table.Take(now, []records.SignedRevocation{nw.signRevocation(nw.founder, pki.Chain{}, pki.Ruling{Token: pki.TokenID{byte(i), byte(i >> 8), 1}, Out: true, Version: 1})})
 	}
 	response := gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: table.Missing(nil, rand.New(rand.NewPCG(1, 1)))}}
 	if _, err := nw.gate.Response(now, roundTrip(t, Encode(response)), gossip.PullRequest{Kind: gossip.Rulings}); err != nil || len(response.Rulings) == 0 {

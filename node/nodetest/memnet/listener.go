@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 // listener is an open port.
@@ -19,7 +19,7 @@ type listener struct {
 
 // Accept waits for the next connection.
 func (l *listener) Accept() (net.Conn, error) {
-	if chans.Closed(l.closed) {
+	if base.IsClosed(l.closed) {
 		return nil, l.gone()
 	}
 	select {

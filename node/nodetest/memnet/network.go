@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base"
 )
 
 const (
@@ -94,7 +94,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	rtt := there() + back()
 	interrupted := ctx.Err() != nil
 	if !interrupted && rtt > 0 {
-		interrupted = !chans.Sleep(ctx, rtt)
+		interrupted = !base.Sleep(ctx, rtt)
 	}
 	if interrupted {
 		return nil, h.fail("dial", address, ctx.Err())

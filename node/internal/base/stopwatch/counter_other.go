@@ -1,8 +1,0 @@
-//go:build !windows
-
-package stopwatch
-
-import "time"
-
-// readCounter returns zero, because Go's own clock is precise on these systems.
-func readCounter() time.Duration { return 0 }

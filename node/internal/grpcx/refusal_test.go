@@ -1,0 +1,76 @@
+package grpcx
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// The reason and detail of a refusal come from its cause, even if the message suggests another reason or a second node
+// passes the refusal on.
+func TestReasonDoesNotDependOnWording(t *testing.T) {
+	for want, cause := range map[Refusal]error{
+		"EVICTED":            &pki.Eviction{Founder: true},
+		"MEMBERSHIP_EXPIRED": &pki.Eviction{Ended: 1},
+		"NOT_MEMBER":         pki.ErrStranger,
+	} {
+		for _, message := range []string{"reworded", "not a member of this network: evicted"} {
+			received := RefusalStatus(codes.PermissionDenied, message, cause)
+			relayed := RefusalStatus(codes.Unavailable, message, fmt.Errorf("ping: %w", received))
+			for _, err := range []error{cause, received, relayed} {
+				if reason, detail := RefusalOf(err); reason != want || detail != cause.Error() {
+					t.Errorf("Of(%v) = %q, %q; want %q, %q", err, reason, detail, want, cause)
+				}
+			}
+		}
+	}
+}
+
+// An error is no membership refusal just because its text resembles one.
+func TestOtherErrorsHaveNoReason(t *testing.T) {
+	local := errors.New("no peer named not a member of this network: evicted")
+	for _, err := range []error{nil, local, RefusalStatus(codes.PermissionDenied, "evicted", local)} {
+		if reason, _ := RefusalOf(err); reason != NoRefusal {
+			t.Errorf("Of(%v) = %q", err, reason)
+		}
+	}
+}
+
+// A refusal is recognized by its text if it has no details, as when gRPC reports a failed handshake.
+func TestRefusalsWithoutDetails(t *testing.T) {
+	const prefix = "refused /g2g.gossip.v1.Gossip/Exchange: not a member of this network: "
+	for text, want := range map[string]Refusal{
+		"evicted by the founder key":                                               RefusedEvicted,
+		"evicted by g2gn1_bjm53xcy: membership ended":                              RefusedEvicted,
+		"c, which stands above it, was evicted by the founder key":                 RefusedEvicted,
+		"its membership ended at 2026-01-01 00:00:00 UTC, with its standing token": RefusedExpired,
+		"its leaf is for another network":                                          RefusedNotMember,
+	} {
+		if reason, detail := RefusalOf(status.Error(codes.PermissionDenied, prefix+text)); reason != want || detail != text {
+			t.Errorf("%s: got %q, %q; want %q", text, reason, detail, want)
+		}
+	}
+}
+
+// Nodes, including those of release 0.8, search refusals for these strings. Do not reword them.
+func TestRefusalsKeepTheStringsThatNodesMatch(t *testing.T) {
+	byToken := pki.Ruling{Token: pki.TokenID{1}}
+	for err, want := range map[error]string{
+		pki.ErrStranger:                            "not a member of this network",
+		&pki.Eviction{Ended: 1}:                    "its membership ended",
+		&pki.Eviction{Founder: true}:               "evicted by",
+		&pki.Eviction{Above: "c"}:                  "evicted by",
+		&pki.Eviction{Ruling: byToken}:             "evicted by",
+		&pki.Eviction{Ruling: byToken, Above: "c"}: "evicted by",
+	} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%q does not contain %q", err, want)
+		}
+	}
+}
