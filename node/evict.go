@@ -21,7 +21,7 @@ import (
 // Evict, Vouch and [Node.Revoke] log the warnings that the commands print, for example if this node's
 // record of absent members may be incomplete.
 func (n *Node) Evict(ctx context.Context, id ID, reason string) error {
-	_, err := n.instance().Evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Reason: reason})
+	_, err := n.instance().Evictor.RuleAndLog(ctx, gossip.RevocationRequest{Peer: id, Reason: reason})
 	return err
 }
 
@@ -29,7 +29,7 @@ func (n *Node) Evict(ctx context.Context, id ID, reason string) error {
 // that node's ancestors (the nodes that come before it in its admission chain). It does nothing if
 // the member is not evicted. On a node without that authority, it returns [ErrRefused].
 func (n *Node) Vouch(ctx context.Context, id ID) error {
-	_, err := n.instance().Evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Vouch: true})
+	_, err := n.instance().Evictor.RuleAndLog(ctx, gossip.RevocationRequest{Peer: id, Vouch: true})
 	return err
 }
 
@@ -45,9 +45,9 @@ func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 
 // Rotated is the result of [Node.Rotate].
 type Rotated struct {
-	Leaf      pki.LeafClaims // the new certificate
-	MinEpoch  uint64         // lowest epoch that peers still accept; set only when revoking
-	Redialled int            // peers reconnected with the new certificate before revoking
+	Certificate pki.CertificateClaims // the new certificate
+	MinEpoch    uint64                // lowest epoch that peers still accept; set only when revoking
+	Redialled   int                   // peers reconnected with the new certificate before revoking
 }
 
 // Rotate replaces the node's TLS certificate immediately.

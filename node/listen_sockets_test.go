@@ -64,8 +64,8 @@ func TestListenAndDialWithSidecars(t *testing.T) {
 	defer backend.Close()
 	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, _ *node.Options) {
 		if i == 1 {
-			cfg.Routes = []config.Passage{{Service: "routed", Address: backend.Addr().String(), Protocol: config.ProtocolTCP, Allow: node.Allow("*")}}
-			cfg.Forwards = []config.Passage{{Service: "embedded", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: node.Allow("*"), Wait: true}}
+			cfg.Routes = []config.Rule{{Service: "routed", Address: backend.Addr().String(), Protocol: config.ProtocolTCP, Allow: node.Allow("*")}}
+			cfg.Forwards = []config.Rule{{Service: "embedded", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: node.Allow("*"), Wait: true}}
 		}
 	})
 	program, sidecar := nodes[0], nodes[1]

@@ -56,7 +56,7 @@ func (n *Node) ordered(key any, pick func(*core.QueryOrder) []gossip.Place) []Pe
 		for _, place := range pick(current) {
 			if server, ok := current.Server(place.ID); ok {
 				p := serverAsPeer(server)
-				p.Latency = place.Distance
+				p.Latency = place.RTT
 				p.Group = place.Group
 				peers = append(peers, p)
 			}

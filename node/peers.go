@@ -115,7 +115,7 @@ func (n *Node) list(ctx context.Context) (core.Listing, error) {
 func peerOf(p gossip.Overview) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
-		Run: p.Run(), Group: p.Group, Age: p.Age, Latency: p.Latency, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
+		Run: p.Run(), Group: p.Group, Age: p.Age, Latency: p.Latency, Distance: p.Divergence, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
 		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, gossip.SyncUnknown)), Release: p.Release,
 	}
 }

@@ -148,7 +148,7 @@ func (c Chain) Bytes() []byte {
 }
 
 // VerifyChain parses an encoded admission chain and verifies that it satisfies the invariants of
-// [Chain] in the network defined by genesis. It does not check for eviction; see [Rulings.Judge].
+// [Chain] in the network defined by genesis. It does not check for eviction; see [Revocations.Judge].
 func VerifyChain(b []byte, genesis Genesis) (Chain, error) {
 	return VerifyChainKnowing(b, genesis, nil)
 }
@@ -216,7 +216,7 @@ func parseLinks(b []byte) ([]Admission, error) {
 	}
 	links := make([]Admission, 0, n)
 	for range n {
-		a, err := parseAdmission(r.short(), r.raw(SealSize))
+		a, err := parseAdmission(r.short(), r.raw(SignatureSize))
 		if r.err != nil { // the link is truncated, which would also explain err
 			return nil, r.err
 		}

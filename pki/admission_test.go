@@ -191,7 +191,7 @@ func TestChainInvariants(t *testing.T) {
 		{"2: middle link removed", []Admission{root, signAdmission(t, a, with(third, func(a *Admission) { a.Depth = 2 }))},
 			"verify chain: link 2: signed by " + a.ID().Short() + ", not by the founder key or the previous link's subject"},
 		{"2: changed after signing", []Admission{root, with(middle, func(a *Admission) { a.IssuedAt++ })}, "verify chain: link 2: invalid signature"},
-		{"2: zero signature", []Admission{root, with(middle, func(a *Admission) { a.signature = make([]byte, SealSize) })}, "verify chain: link 2: invalid signature"},
+		{"2: zero signature", []Admission{root, with(middle, func(a *Admission) { a.signature = make([]byte, SignatureSize) })}, "verify chain: link 2: invalid signature"},
 		{"2: malleated signature (S + L)", []Admission{root, with(middle, func(a *Admission) { a.signature = malleateSignature(a.signature) })}, "verify chain: link 2: invalid signature"},
 		{"3: a client nominates", []Admission{root, signAdmission(t, nw.root, with(second, func(a *Admission) { a.Mode = Client })), end},
 			"verify chain: link 3: " + a.ID().Short() + " may not nominate"},
@@ -228,7 +228,7 @@ func TestWeakKeyCannotNominate(t *testing.T) {
 	}
 	got, err := VerifyChain(encodeChain(append(chain.Links(), forged)...), nw.genesis)
 	expectRejected(t, got, err, "verify chain: link 3: invalid signature")
-	if !errors.Is(err, ErrSeal) {
+	if !errors.Is(err, ErrSignature) {
 		t.Errorf("got error %v, want ErrSeal", err)
 	}
 }

@@ -13,10 +13,10 @@ func BenchmarkVerifyChain(b *testing.B) {
 	}
 }
 
-func BenchmarkVerifyLeaf(b *testing.B) {
-	leaf := newNetwork(b, "home").leaf(b, "leaf").Certificate.Certificate
+func BenchmarkVerifyCertificate(b *testing.B) {
+	cert := newNetwork(b, "home").certificate(b, "leaf").TLS.Certificate
 	for b.Loop() {
-		if _, err := VerifyLeaf(testTime, leaf); err != nil {
+		if _, err := VerifyCertificate(testTime, cert); err != nil {
 			b.Fatal(err)
 		}
 	}

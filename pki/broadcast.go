@@ -34,8 +34,8 @@ func (b Broadcast) Check() error {
 	return nil
 }
 
-// Seal validates the broadcast and returns it in an envelope signed by sender.
-func (b Broadcast) Seal(sender *Identity, network NetworkID) (Envelope, error) {
+// Sign validates the broadcast and returns it in an envelope signed by sender.
+func (b Broadcast) Sign(sender *Identity, network NetworkID) (Envelope, error) {
 	if err := b.Check(); err != nil {
 		return Envelope{}, err
 	}
@@ -45,7 +45,7 @@ func (b Broadcast) Seal(sender *Identity, network NetworkID) (Envelope, error) {
 	w.u64(b.Number)
 	w.short([]byte(name))
 	w.raw(b.Payload)
-	return sender.Seal(DomainBroadcast, network, w)
+	return sender.Sign(DomainBroadcast, network, w)
 }
 
 // OpenBroadcast verifies the envelope's signature, then parses and validates the broadcast in it.

@@ -27,14 +27,14 @@ const (
 // both ends, the token, the mode and the joining node's member record. Both signatures in a [Claim]
 // cover every field, so an attacker cannot substitute any of them.
 type Binding struct {
-	Exporter [ExporterSize]byte // keying material exported from the TLS connection
-	Nonce    [NonceSize]byte    // chosen by the acceptor
-	Network  NetworkID
-	Acceptor ID // the member that the joining node connected to
-	Joiner   ID
-	Token    TokenID
-	Mode     Mode
-	Contact  [sha256.Size]byte // hash of the exact payload bytes of the joiner's member record
+	Exporter   [ExporterSize]byte // keying material exported from the TLS connection
+	Nonce      [NonceSize]byte    // chosen by the acceptor
+	Network    NetworkID
+	Acceptor   ID // the member that the joining node connected to
+	Joiner     ID
+	Token      TokenID
+	Mode       Mode
+	RecordHash [sha256.Size]byte // hash of the exact payload bytes of the joiner's member record
 }
 
 // transcript returns the payload that both signatures cover: the hash of the fields.
@@ -55,7 +55,7 @@ func (b Binding) fields() []byte {
 	w.raw(b.Joiner[:])
 	w.raw(b.Token[:])
 	w.u8(uint8(b.Mode))
-	w.raw(b.Contact[:])
+	w.raw(b.RecordHash[:])
 	return w
 }
 
@@ -76,12 +76,12 @@ func (t Token) Claim(joiner *Identity, b Binding) (tokenSignature, identitySigna
 // A Claim is a node's request to join with a token. The node that issued the token (the nominator)
 // accepts or refuses the request.
 type Claim struct {
-	Binding      Binding
-	Nominator    Pin // the node that issued the token
-	TokenKey     Key
-	JoinerKey    Key
-	TokenSeal    []byte // signature of Binding by TokenKey
-	IdentitySeal []byte // signature of Binding by JoinerKey
+	Binding           Binding
+	Nominator         Pin // the node that issued the token
+	TokenKey          Key
+	JoinerKey         Key
+	TokenSignature    []byte // signature of Binding by TokenKey
+	IdentitySignature []byte // signature of Binding by JoinerKey
 }
 
 // A Refusal is an error that explains why a node was not admitted. A refused claim changes no
@@ -105,11 +105,11 @@ const ErrUniform = "registration refused: the token is not accepted here"
 // failure, it returns a [*Refusal].
 func (c Claim) Verify() error {
 	b := c.Binding
-	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySignature(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSeal) != nil {
+	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySignature(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSignature) != nil {
 		return &Refusal{Reason: "the token's seal does not fit this connection"}
 	}
 	// The token's signature is valid, so the joining node has proved that it holds the token.
-	if c.JoinerKey.ID() != b.Joiner || verifySignature(c.JoinerKey, DomainRegisterIdentity, b.Network, b.transcript(), c.IdentitySeal) != nil {
+	if c.JoinerKey.ID() != b.Joiner || verifySignature(c.JoinerKey, DomainRegisterIdentity, b.Network, b.transcript(), c.IdentitySignature) != nil {
 		return &Refusal{Reason: "the identity's seal does not fit this connection", Proven: true}
 	}
 	return nil

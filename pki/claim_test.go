@@ -17,11 +17,11 @@ func (nw testNetwork) claim(t testing.TB) (Claim, Token, *Identity) {
 	joiner := namedIdentity(t, "joiner")
 	token, err := NewToken(seededRandom("token"), Server, testTime.Add(time.Hour), nw.genesis.Network(), nw.root.ID(), nil)
 	noError(t, err)
-	b := Binding{Network: nw.genesis.Network(), Acceptor: nw.root.ID(), Joiner: joiner.ID(), Token: token.ID(), Mode: Server, Contact: sha256.Sum256([]byte("contact"))}
+	b := Binding{Network: nw.genesis.Network(), Acceptor: nw.root.ID(), Joiner: joiner.ID(), Token: token.ID(), Mode: Server, RecordHash: sha256.Sum256([]byte("contact"))}
 	_, _ = seededRandom("exporter").Read(b.Exporter[:])
 	_, _ = seededRandom("nonce").Read(b.Nonce[:])
 	c := Claim{Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: joiner.Key()}
-	c.TokenSeal, c.IdentitySeal, err = token.Claim(joiner, b)
+	c.TokenSignature, c.IdentitySignature, err = token.Claim(joiner, b)
 	noError(t, err)
 	return c, token, joiner
 }
@@ -81,9 +81,9 @@ func TestClaimBindsEverything(t *testing.T) {
 			// An attacker with one of the two keys can redo that signature, but the other one must still fail.
 			tokenSignature, identitySignature, err := token.Claim(joiner, b)
 			noError(t, err)
-			c.IdentitySeal = identitySignature
+			c.IdentitySignature = identitySignature
 			expectRefusal(t, c.Verify(), badTokenReason, false)
-			c.TokenSeal, c.IdentitySeal = tokenSignature, good.IdentitySeal
+			c.TokenSignature, c.IdentitySignature = tokenSignature, good.IdentitySignature
 			// A changed token ID no longer matches the token key, so Verify would fail before the identity signature.
 			if b.Token == good.Binding.Token {
 				expectRefusal(t, c.Verify(), badIdentityReason, true)
@@ -111,18 +111,18 @@ func TestClaimRefusals(t *testing.T) {
 	// The token ID depends on the nominator.
 	expectRefusal(t, verifyWith(func(c *Claim) { c.Nominator = thief.ID().Pin() }), badTokenReason, false)
 	// The binding names the original token.
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenKey, c.TokenSeal = otherToken.Key(), otherTokenSignature }), badTokenReason, false)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = otherTokenSignature }), badTokenReason, false)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = nil }), badTokenReason, false)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), badTokenReason, false)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenKey, c.TokenSignature = otherToken.Key(), otherTokenSignature }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSignature = otherTokenSignature }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSignature = nil }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSignature = c.IdentitySignature }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSignature = malleateSignature(c.TokenSignature) }), badTokenReason, false)
 	expectRefusal(t, verifyWith(func(c *Claim) { c.JoinerKey = thief.Key() }), badIdentityReason, true)
 	// The binding names the original joiner.
-	expectRefusal(t, verifyWith(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), thiefSignature }), badIdentityReason, true)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = thiefSignature }), badIdentityReason, true)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = nil }), badIdentityReason, true)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = c.TokenSeal }), badIdentityReason, true)
-	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.JoinerKey, c.IdentitySignature = thief.Key(), thiefSignature }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySignature = thiefSignature }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySignature = nil }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySignature = c.TokenSignature }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSignature, c.IdentitySignature = c.IdentitySignature, c.TokenSignature }), badTokenReason, false)
 	if r := (&Refusal{Reason: "why"}); r.Error() != "why" {
 		t.Errorf("Refusal.Error() = %q, want the reason", r)
 	}
@@ -156,13 +156,13 @@ func TestClaimIsNotReflected(t *testing.T) {
 		// Replace each of the claim's two signatures in turn with one over the wrong message.
 		c := good
 		var err error
-		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, message.network, message.payload)
+		c.TokenSignature, err = signWith(token.identity().signer, DomainRegisterToken, message.network, message.payload)
 		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != badTokenReason {
 			t.Errorf("%s: token signature: got error %v, want %q", what, err, badTokenReason)
 		}
 		c = good
-		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, message.network, message.payload)
+		c.IdentitySignature, err = signWith(joiner.signer, DomainRegisterIdentity, message.network, message.payload)
 		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != badIdentityReason {
 			t.Errorf("%s: identity signature: got error %v, want %q", what, err, badIdentityReason)

@@ -69,7 +69,7 @@ func FuzzToken(f *testing.F) {
 
 // Any envelope that parses encodes to the same bytes, and verifying it does not panic.
 func FuzzEnvelope(f *testing.F) {
-	e, err := namedIdentity(f, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
+	e, err := namedIdentity(f, "a").Sign(DomainMemberRecord, NetworkID{1}, []byte("payload"))
 	noError(f, err)
 	f.Add(e.AppendBinary(nil))
 	f.Add([]byte{})
@@ -81,7 +81,7 @@ func FuzzEnvelope(f *testing.F) {
 		if !bytes.Equal(e.AppendBinary(nil), b) {
 			t.Errorf("%x encodes as %x", b, e.AppendBinary(nil))
 		}
-		_ = e.Verify(DomainContact, NetworkID{1})
+		_ = e.Verify(DomainMemberRecord, NetworkID{1})
 	})
 }
 
@@ -93,7 +93,7 @@ func FuzzGenesis(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b, payload []byte) {
 		inputs := [][]byte{b}
 		// Also try payload with a valid signature, so that the fuzzer gets past the signature check.
-		if e, err := nw.founder.Seal(DomainGenesis, NetworkID{}, payload); err == nil {
+		if e, err := nw.founder.Sign(DomainGenesis, NetworkID{}, payload); err == nil {
 			inputs = append(inputs, e.AppendBinary(nil))
 		}
 		for _, b := range inputs {
@@ -138,7 +138,7 @@ func FuzzNomination(f *testing.F) {
 	f.Add(nw.nomination(f).payload())
 	f.Add(Nomination{Network: network, Nominator: nw.root.Key(), Mode: Client, NotAfter: 1, Uses: 1}.payload())
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := nw.root.Seal(DomainNomination, network, payload)
+		e, err := nw.root.Sign(DomainNomination, network, payload)
 		if err != nil {
 			return
 		}
@@ -154,27 +154,27 @@ func FuzzNomination(f *testing.F) {
 
 // Any correctly signed payload that opens as a revocation record is valid and encodes to the same bytes. Checking a chain
 // against the record does not panic.
-func FuzzRuling(f *testing.F) {
+func FuzzRevocation(f *testing.F) {
 	nw := newNetwork(f, "home")
 	network := nw.genesis.Network()
-	f.Add(nw.fullRuling().Payload())
+	f.Add(nw.fullRevocation().Payload())
 	f.Add(evict(nw.founder.Key(), nw.rootChain).Payload())
-	marked := nw.fullRuling()
+	marked := nw.fullRevocation()
 	marked.Kept = []ChainPin{{1}, expiryMarker, confinedMarker(marked.Version), {2}, confinedMarker(marked.Version), expiryMarker}
 	f.Add(marked.Payload()) // each marker twice
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := nw.root.Seal(DomainRuling, network, payload)
+		e, err := nw.root.Sign(DomainRevocation, network, payload)
 		if err != nil {
 			return
 		}
-		r, err := OpenRuling(e, network)
+		r, err := OpenRevocation(e, network)
 		if rejected(t, r, err) {
 			return
 		}
-		if !bytes.Equal(r.Payload(), payload) || r.Check() != nil || r.Sealer != nw.root.Key() || !utf8.ValidString(r.Name) || !utf8.ValidString(r.Reason) {
+		if !bytes.Equal(r.Payload(), payload) || r.Check() != nil || r.Signer != nw.root.Key() || !utf8.ValidString(r.Name) || !utf8.ValidString(r.Reason) {
 			t.Errorf("%x opens as %+v", payload, r)
 		}
-		_, _ = NewRulings([]Ruling{r}).Judge(nw.rootChain)
+		_, _ = NewRevocations([]Revocation{r}).Judge(nw.rootChain)
 	})
 }
 
@@ -183,14 +183,14 @@ func FuzzBroadcast(f *testing.F) {
 	nw := newNetwork(f, "home")
 	network := nw.genesis.Network()
 	for _, b := range []Broadcast{{Number: 1, Name: "x"}, {Number: 1 << 63, Name: "deploy", Payload: []byte("v2")}} {
-		e, err := b.Seal(nw.root, network)
+		e, err := b.Sign(nw.root, network)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(e.Payload)
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := nw.root.Seal(DomainBroadcast, network, payload)
+		e, err := nw.root.Sign(DomainBroadcast, network, payload)
 		if err != nil {
 			return
 		}
@@ -198,7 +198,7 @@ func FuzzBroadcast(f *testing.F) {
 		if rejected(t, b, err) {
 			return
 		}
-		again, err := b.Seal(nw.root, network)
+		again, err := b.Sign(nw.root, network)
 		if err != nil || !bytes.Equal(again.Payload, payload) || b.Sender != nw.root.Key() {
 			t.Errorf("%x opens as %+v, %v", payload, b, err)
 		}
@@ -207,23 +207,23 @@ func FuzzBroadcast(f *testing.F) {
 
 // No modification of a certificate, or of its identity and chain extensions, is accepted. The fuzzed extensions are put
 // into a correctly self-signed certificate, so that the fuzzer gets past the certificate's own signature check.
-func FuzzLeaf(f *testing.F) {
+func FuzzCertificate(f *testing.F) {
 	nw := newNetwork(f, "home")
-	leaf := nw.leaf(f, "leaf")
-	stolen := draftOf(f, leaf)
-	f.Add(leaf.Certificate.Certificate[0], stolen.extensions[0].Value, stolen.extensions[1].Value)
+	cert := nw.certificate(f, "leaf")
+	stolen := draftOf(f, cert)
+	f.Add(cert.TLS.Certificate[0], stolen.extensions[0].Value, stolen.extensions[1].Value)
 	f.Add([]byte{}, []byte{1}, []byte{})
 	f.Fuzz(func(t *testing.T, der, identityExt, chain []byte) {
-		claims, err := VerifyLeaf(testTime, [][]byte{der})
-		if !rejected(t, claims, err) && (claims.Hash != leaf.Claims.Hash || !reflect.DeepEqual(claims, leaf.Claims)) {
+		claims, err := VerifyCertificate(testTime, [][]byte{der})
+		if !rejected(t, claims, err) && (claims.Hash != cert.Claims.Hash || !reflect.DeepEqual(claims, cert.Claims)) {
 			t.Errorf("modified certificate %x was accepted with claims %+v", der, claims)
 		}
-		if len(identityExt)+len(chain) > MaxLeaf {
+		if len(identityExt)+len(chain) > MaxCertificate {
 			return
 		}
 		d := stolen
 		d.extensions = []pkix.Extension{{Id: oidIdentity, Value: identityExt}, {Id: oidChain, Value: chain}}
-		claims, err = VerifyLeaf(testTime, [][]byte{d.der(t)})
+		claims, err = VerifyCertificate(testTime, [][]byte{d.der(t)})
 		if !rejected(t, claims, err) && (!bytes.Equal(identityExt, stolen.extensions[0].Value) || !bytes.Equal(chain, stolen.extensions[1].Value)) {
 			t.Errorf("modified identity extension %x and chain %x were accepted with claims %+v", identityExt, chain, claims)
 		}

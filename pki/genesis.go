@@ -39,7 +39,7 @@ func Found(random io.Reader, founder *Identity, name string, now time.Time) (Gen
 	w.short([]byte(name))
 	var err error
 	// The network ID is a hash of this payload, so the record is signed for the zero network ID.
-	if g.envelope, err = founder.Seal(DomainGenesis, NetworkID{}, w); err != nil {
+	if g.envelope, err = founder.Sign(DomainGenesis, NetworkID{}, w); err != nil {
 		return Genesis{}, fmt.Errorf("create network: %w", err)
 	}
 	return g, nil
@@ -64,7 +64,7 @@ func ParseGenesis(b []byte) (Genesis, error) {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)
 	}
 	if g.Founder != e.Key {
-		return Genesis{}, fmt.Errorf("parse genesis: %w: not signed by the founder key", ErrSeal)
+		return Genesis{}, fmt.Errorf("parse genesis: %w: not signed by the founder key", ErrSignature)
 	}
 	if err := CheckName(g.Name); err != nil {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)

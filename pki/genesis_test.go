@@ -66,7 +66,7 @@ func TestParseGenesisRefuses(t *testing.T) {
 		return w
 	}
 	sign := func(network NetworkID, d Domain, payload []byte) []byte {
-		e, err := founder.Seal(d, network, payload)
+		e, err := founder.Sign(d, network, payload)
 		noError(t, err)
 		return e.AppendBinary(nil)
 	}
@@ -82,7 +82,7 @@ func TestParseGenesisRefuses(t *testing.T) {
 		{append(valid[:len(valid):len(valid)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
 		{flipBit(valid, 8*40), "parse genesis: invalid signature"}, // byte 40 is in the payload
 		{sign(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
-		{sign(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
+		{sign(NetworkID{}, DomainMemberRecord, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
 		{sign(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
 		{sign(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: unsupported version 2, expected 1"},
 		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: truncated input: 2 bytes left, need 4"},
@@ -110,7 +110,7 @@ func TestGenesisWithZeroKeyIsRefused(t *testing.T) {
 		if signature == nil {
 			continue
 		}
-		got, err := ParseGenesis(Envelope{Payload: payload, Seal: signature}.AppendBinary(nil))
+		got, err := ParseGenesis(Envelope{Payload: payload, Signature: signature}.AppendBinary(nil))
 		expectRejected(t, got, err, "parse genesis: invalid signature")
 		return
 	}

@@ -76,7 +76,7 @@ func (g Grant) Sign(signer *Identity, network NetworkID) (Envelope, error) {
 	if err := g.Check(); err != nil {
 		return Envelope{}, fmt.Errorf("sign grant: %w", err)
 	}
-	return signer.Seal(DomainGrant, network, g.Payload())
+	return signer.Sign(DomainGrant, network, g.Payload())
 }
 
 // Subject returns the node or the standing token that the grant names, given the encoding of that

@@ -140,7 +140,7 @@ func forgeSignature(key Key, message []byte) []byte {
 	// Try each point of small order as the first half of the signature (R), with a second half (S) of zero.
 	for _, y := range smallOrder {
 		for _, signBit := range []byte{0, 0x80} {
-			signature := make([]byte, SealSize)
+			signature := make([]byte, SignatureSize)
 			_, _ = hex.Decode(signature, []byte(y))
 			signature[31] |= signBit
 			if ed25519.Verify(key[:], message, signature) {

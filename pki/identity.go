@@ -84,9 +84,9 @@ func (i *Identity) ID() ID { return i.key.ID() }
 // Key returns the public key.
 func (i *Identity) Key() Key { return i.key }
 
-// Seal signs payload for the given domain and network and returns it in an envelope. It returns an
+// Sign signs payload for the given domain and network and returns it in an envelope. It returns an
 // error if payload is longer than [MaxPayload].
-func (i *Identity) Seal(d Domain, network NetworkID, payload []byte) (Envelope, error) {
+func (i *Identity) Sign(d Domain, network NetworkID, payload []byte) (Envelope, error) {
 	if len(payload) > MaxPayload {
 		return Envelope{}, fmt.Errorf("sign %s: payload is too large: %d bytes (maximum %d)", d, len(payload), MaxPayload)
 	}
@@ -94,7 +94,7 @@ func (i *Identity) Seal(d Domain, network NetworkID, payload []byte) (Envelope, 
 	if err != nil {
 		return Envelope{}, err
 	}
-	return Envelope{Key: i.key, Payload: payload, Seal: signature}, nil
+	return Envelope{Key: i.key, Payload: payload, Signature: signature}, nil
 }
 
 // String returns the text form of the identity's ID.

@@ -84,22 +84,22 @@ func TestIdentityWithExternalSigner(t *testing.T) {
 	// The wrapper hides the signer's type, so the identity cannot reach the private key.
 	external, err := IdentityFrom(struct{ crypto.Signer }{identity.signer})
 	noError(t, err)
-	e, err := external.Seal(DomainContact, NetworkID{}, []byte("x"))
+	e, err := external.Sign(DomainMemberRecord, NetworkID{}, []byte("x"))
 	noError(t, err)
-	noError(t, e.Verify(DomainContact, NetworkID{}))
+	noError(t, e.Verify(DomainMemberRecord, NetworkID{}))
 	data, err := external.MarshalPEM()
 	expectRejected(t, data, err, "marshal identity: cannot export a key held by an external signer")
 
 	// Each operation that signs reports the signer's error, "no answer".
 	nw := newNetwork(t, "hardware")
-	envelope, err := withFailingSigner(identity).Seal(DomainContact, NetworkID{}, nil)
+	envelope, err := withFailingSigner(identity).Sign(DomainMemberRecord, NetworkID{}, nil)
 	expectRejected(t, envelope, err, "sign g2g/contact/v1: no answer")
 	genesis, err := Found(seededRandom("x"), withFailingSigner(identity), "name", testTime)
 	expectRejected(t, genesis, err, "create network: sign g2g/genesis/v1: no answer")
 	chain, err := AdmitRoot(withFailingSigner(nw.founder), nw.genesis, identity.Key(), testTime)
 	expectRejected(t, chain, err, "sign g2g/admission/v1: no answer")
-	leaf, err := MintLeaf(seededRandom("x"), withFailingSigner(identity), nw.genesis.Network(), Chain{}, 1, testTime, LeafBackdate)
-	expectRejected(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
+	cert, err := MintCertificate(seededRandom("x"), withFailingSigner(identity), nw.genesis.Network(), Chain{}, 1, testTime, CertificateBackdate)
+	expectRejected(t, cert, err, "create certificate: sign g2g/leaf/v1: no answer")
 	token, err := NewToken(seededRandom("x"), Server, testTime, nw.genesis.Network(), identity.ID(), nil)
 	noError(t, err)
 	tokenSignature, identitySignature, err := token.Claim(withFailingSigner(identity), Binding{})
@@ -107,12 +107,12 @@ func TestIdentityWithExternalSigner(t *testing.T) {
 	expectRejected(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
 }
 
-// Seal signs a payload of MaxPayload bytes, but not one byte more.
+// Sign signs a payload of MaxPayload bytes, but not one byte more.
 func TestSigningEnforcesMaxPayload(t *testing.T) {
 	i := namedIdentity(t, "a")
-	e, err := i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload))
+	e, err := i.Sign(DomainMemberRecord, NetworkID{1}, make([]byte, MaxPayload))
 	noError(t, err)
-	noError(t, e.Verify(DomainContact, NetworkID{1}))
-	e, err = i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload+1))
+	noError(t, e.Verify(DomainMemberRecord, NetworkID{1}))
+	e, err = i.Sign(DomainMemberRecord, NetworkID{1}, make([]byte, MaxPayload+1))
 	expectRejected(t, e, err, "sign g2g/contact/v1: payload is too large: 6145 bytes (maximum 6144)")
 }

@@ -103,16 +103,16 @@ func (n Nomination) payload() []byte {
 	return w
 }
 
-// Seal validates the nomination and returns it in an envelope signed by nominator, whose key must
+// Sign validates the nomination and returns it in an envelope signed by nominator, whose key must
 // match n.Nominator.
-func (n Nomination) Seal(nominator *Identity) (Envelope, error) {
+func (n Nomination) Sign(nominator *Identity) (Envelope, error) {
 	if nominator.Key() != n.Nominator {
 		return Envelope{}, fmt.Errorf("sign nomination: the signing key does not belong to the nominator")
 	}
 	if err := n.Check(); err != nil {
 		return Envelope{}, fmt.Errorf("sign nomination: %w", err)
 	}
-	return nominator.Seal(DomainNomination, n.Network, n.payload())
+	return nominator.Sign(DomainNomination, n.Network, n.payload())
 }
 
 // OpenNomination verifies the envelope's signature, then parses and validates the nomination in it.
@@ -123,7 +123,7 @@ func OpenNomination(e Envelope, network NetworkID) (Nomination, error) {
 	}
 	n, err := parseNomination(e.Payload)
 	if err == nil && (n.Nominator != e.Key || n.Network != network) {
-		err = fmt.Errorf("%w: the signing key or network does not match the record", ErrSeal)
+		err = fmt.Errorf("%w: the signing key or network does not match the record", ErrSignature)
 	}
 	if err == nil {
 		err = n.Check()

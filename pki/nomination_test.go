@@ -20,7 +20,7 @@ func (nw testNetwork) nomination(t testing.TB) Nomination {
 	}
 }
 
-// A nomination survives Seal and OpenNomination with typical, minimal and maximal field values.
+// A nomination survives Sign and OpenNomination with typical, minimal and maximal field values.
 func TestNominationRoundTrip(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, n := range []Nomination{
@@ -31,7 +31,7 @@ func TestNominationRoundTrip(t *testing.T) {
 			Label: strings.Repeat("x", MaxLabel), Version: math.MaxUint64, RevokedAt: math.MaxInt64, Users: make([]TokenUse, MaxUsers),
 		},
 	} {
-		e, err := n.Seal(nw.root)
+		e, err := n.Sign(nw.root)
 		noError(t, err)
 		got, err := OpenNomination(e, nw.genesis.Network())
 		noError(t, err)
@@ -41,7 +41,7 @@ func TestNominationRoundTrip(t *testing.T) {
 	}
 }
 
-// Check, Seal and OpenNomination all reject each invalid field.
+// Check, Sign and OpenNomination all reject each invalid field.
 func TestNominationFields(t *testing.T) {
 	nw := newNetwork(t, "home")
 	const maxTTL = 30 * 24 * 3600
@@ -77,13 +77,13 @@ func TestNominationFields(t *testing.T) {
 		n := nw.nomination(t)
 		c.change(&n)
 		expectRejected(t, nil, n.Check(), c.want)
-		e, err := n.Seal(nw.root)
+		e, err := n.Sign(nw.root)
 		expectRejected(t, e, err, "sign nomination: "+c.want)
 		if len(n.Users) > MaxUsers || !n.Mode.Valid() {
 			continue // the parser reports these with different messages
 		}
-		// Sign the payload directly, which bypasses the validation in Nomination.Seal.
-		e, err = nw.root.Seal(DomainNomination, n.Network, n.payload())
+		// Sign the payload directly, which bypasses the validation in Nomination.Sign.
+		e, err = nw.root.Sign(DomainNomination, n.Network, n.payload())
 		noError(t, err)
 		got, err := OpenNomination(e, n.Network)
 		expectRejected(t, got, err, "parse nomination: "+c.want)
@@ -100,10 +100,10 @@ func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
 	n, other := nw.nomination(t), namedIdentity(t, "other")
 	network := n.Network
-	e, err := n.Seal(other)
+	e, err := n.Sign(other)
 	expectRejected(t, e, err, "sign nomination: the signing key does not belong to the nominator")
 	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) Envelope {
-		e, err := i.Seal(d, network, payload)
+		e, err := i.Sign(d, network, payload)
 		noError(t, err)
 		return e
 	}
@@ -124,7 +124,7 @@ func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 		{sign(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
 		{sign(nw.root, DomainNomination, network, foreign.payload()), "invalid signature: the signing key or network does not match the record"},
 		{sign(nw.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
-		{sign(nw.root, DomainContact, network, payload), "invalid signature"},
+		{sign(nw.root, DomainMemberRecord, network, payload), "invalid signature"},
 		{Envelope{Key: nw.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
 		{sign(nw.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
 		// Byte 0 is the version, byte 97 is the mode and byte 98 is the MayNominate flag.
@@ -139,8 +139,8 @@ func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 	} {
 		got, err := OpenNomination(c.e, network)
 		expectRejected(t, got, err, "parse nomination: "+c.want)
-		if strings.Contains(c.want, ErrSeal.Error()) != errors.Is(err, ErrSeal) {
-			t.Errorf("errors.Is(%q, ErrSeal) is %t", err, errors.Is(err, ErrSeal))
+		if strings.Contains(c.want, ErrSignature.Error()) != errors.Is(err, ErrSignature) {
+			t.Errorf("errors.Is(%q, ErrSeal) is %t", err, errors.Is(err, ErrSignature))
 		}
 	}
 }

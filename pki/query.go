@@ -37,11 +37,11 @@ type QueryProof struct {
 
 // Sign returns the proof that sender, which has the given admission chain, sent q.
 func (q Query) Sign(sender *Identity, network NetworkID, chain Chain) (QueryProof, error) {
-	e, err := sender.Seal(DomainQuery, network, q.signed())
-	return QueryProof{Time: q.Time, Signature: e.Seal, Chain: chain.Bytes()}, err
+	e, err := sender.Sign(DomainQuery, network, q.signed())
+	return QueryProof{Time: q.Time, Signature: e.Signature, Chain: chain.Bytes()}, err
 }
 
-// Verify returns [ErrSeal] unless the signature is that of sender over q.
+// Verify returns [ErrSignature] unless the signature is that of sender over q.
 func (q Query) Verify(sender Key, network NetworkID, signature []byte) error {
 	return verifySignature(sender, DomainQuery, network, q.signed(), signature)
 }
@@ -58,7 +58,7 @@ func (p QueryProof) Bytes() []byte {
 // ParseQueryProof splits a proof into its parts. It verifies neither the signature nor the chain.
 func ParseQueryProof(b []byte) (QueryProof, error) {
 	r := reader{b: b}
-	p := QueryProof{Time: r.time(), Signature: bytes.Clone(r.raw(SealSize))}
+	p := QueryProof{Time: r.time(), Signature: bytes.Clone(r.raw(SignatureSize))}
 	p.Chain = bytes.Clone(r.raw(len(r.b)))
 	if err := r.done(); err != nil {
 		return QueryProof{}, fmt.Errorf("parse query proof: %w", err)

@@ -50,21 +50,21 @@ func TestSecretsNeverPrint(t *testing.T) {
 	type exported struct {
 		T Token
 		I *Identity
-		L *Leaf
+		L *Certificate
 	}
 	// fmt calls no methods on unexported fields, so these cannot rely on String or Format for redaction.
 	type unexported struct {
 		t Token
 		i *Identity
-		l *Leaf
-		v Leaf
+		l *Certificate
+		v Certificate
 	}
 	nw := newNetwork(t, "redaction")
 	i := nw.root
 	token, err := NewToken(seededRandom("seed"), Client, testTime, nw.genesis.Network(), i.ID(), []string{"192.0.2.1:7402"})
 	noError(t, err)
 	standing := nw.standing(t, 1, Server)
-	leaf, err := MintLeaf(seededRandom("leaf"), i, nw.genesis.Network(), nw.rootChain, 7, testTime, time.Hour)
+	cert, err := MintCertificate(seededRandom("leaf"), i, nw.genesis.Network(), nw.rootChain, 7, testTime, time.Hour)
 	noError(t, err)
 
 	// Collect the strings that would show a leak.
@@ -73,7 +73,7 @@ func TestSecretsNeverPrint(t *testing.T) {
 		token.seed.reveal(),
 		i.signer.(keySigner).key().Seed(),
 		token.identity().signer.(keySigner).key().Seed(),
-		leaf.Certificate.PrivateKey.(keySigner).key().Seed(),
+		cert.TLS.PrivateKey.(keySigner).key().Seed(),
 		[]byte(token.Reveal()[60:]), // a part of the text form
 		standing.seed.reveal(),
 		standing.identity().signer.(keySigner).key().Seed(),
@@ -82,9 +82,9 @@ func TestSecretsNeverPrint(t *testing.T) {
 		forbidden = append(forbidden, traces(secret)...)
 	}
 	for _, v := range []any{
-		token, &token, []Token{token}, map[string]Token{"a": token}, exported{token, i, leaf}, &exported{token, i, leaf}, unexported{token, i, leaf, *leaf}, &unexported{token, i, leaf, *leaf},
-		standing, &standing, []Token{standing}, exported{standing, i, leaf}, unexported{standing, i, leaf, *leaf}, &unexported{standing, i, leaf, *leaf}, standing.identity(),
-		i, *i, []*Identity{i}, token.identity(), *token.identity(), leaf, *leaf, []Leaf{*leaf}, leaf.Claims,
+		token, &token, []Token{token}, map[string]Token{"a": token}, exported{token, i, cert}, &exported{token, i, cert}, unexported{token, i, cert, *cert}, &unexported{token, i, cert, *cert},
+		standing, &standing, []Token{standing}, exported{standing, i, cert}, unexported{standing, i, cert, *cert}, &unexported{standing, i, cert, *cert}, standing.identity(),
+		i, *i, []*Identity{i}, token.identity(), *token.identity(), cert, *cert, []Certificate{*cert}, cert.Claims,
 	} {
 		for _, printed := range prints(v) {
 			for _, trace := range forbidden {

@@ -77,12 +77,12 @@ func (c Chain) StandingToken() (id TokenID, ok bool) {
 //
 // The life argument is the token's TTL, between one minute and [MaxStandingLife]. Memberships
 // granted by the token remain valid for another third of the TTL after the token expires. The
-// returned Ruling announces the token to the network. The caller must sign that record with maker.
+// returned Revocation announces the token to the network. The caller must sign that record with maker.
 func NewStanding(
 	random io.Reader, maker *Identity, above Chain, network NetworkID, mode Mode, now time.Time, life time.Duration, label string, addresses []string,
-) (Token, Ruling, error) {
-	fail := func(err error) (Token, Ruling, error) {
-		return Token{}, Ruling{}, fmt.Errorf("create standing token: %w", err)
+) (Token, Revocation, error) {
+	fail := func(err error) (Token, Revocation, error) {
+		return Token{}, Revocation{}, fmt.Errorf("create standing token: %w", err)
 	}
 
 	if life < time.Minute || life > MaxStandingLife {
@@ -104,7 +104,7 @@ func NewStanding(
 
 	t, err := NewToken(random, mode, now.Add(life), network, maker.ID(), addresses)
 	if err != nil {
-		return Token{}, Ruling{}, err
+		return Token{}, Revocation{}, err
 	}
 
 	ends := now.Add(life + life/3).Unix()
@@ -120,8 +120,8 @@ func NewStanding(
 		return fail(err)
 	}
 
-	announcement := Ruling{
-		Sealer: maker.Key(), Token: t.ID(), Version: rulingTime(now), Until: ends, Mode: mode, Joins: t.NotAfter, Name: label,
+	announcement := Revocation{
+		Signer: maker.Key(), Token: t.ID(), Version: revocationTime(now), Until: ends, Mode: mode, Joins: t.NotAfter, Name: label,
 	}
 	if err := announcement.Check(); err != nil {
 		return fail(err)
@@ -129,13 +129,13 @@ func NewStanding(
 	return t, announcement, nil
 }
 
-// rulingTime returns the lowest version for a revocation record that is signed at time now: the time
+// revocationTime returns the lowest version for a revocation record that is signed at time now: the time
 // in Unix milliseconds, but at least 1.
-func rulingTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
+func revocationTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
 
 // Next returns the version number for a record that supersedes r. The result is the greater of
 // r.Version+1 and now.UnixMilli().
-func (r Ruling) Next(now time.Time) uint64 { return max(r.Version+1, rulingTime(now)) }
+func (r Revocation) Next(now time.Time) uint64 { return max(r.Version+1, revocationTime(now)) }
 
 // Standing reports whether t is a standing token. A standing token is reusable, and nodes can join
 // with it without contacting its issuer.

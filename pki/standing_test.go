@@ -40,8 +40,8 @@ func TestStandingToken(t *testing.T) {
 	token, announcement, err := NewStanding(seededRandom("standing"), nw.root, nw.rootChain, nw.genesis.Network(), Client, testTime, 90*day, "web", []string{"192.0.2.1:7402"})
 	noError(t, err)
 	ends := testTime.Add(120 * day).Unix()
-	want := Ruling{
-		Sealer: nw.root.Key(), Token: token.ID(), Version: uint64(testTime.UnixMilli()), Until: ends,
+	want := Revocation{
+		Signer: nw.root.Key(), Token: token.ID(), Version: uint64(testTime.UnixMilli()), Until: ends,
 		Mode: Client, Joins: testTime.Add(90 * day).Unix(), Name: "web",
 	}
 	if fmt.Sprint(announcement) != fmt.Sprint(want) || !token.Standing() || token.Ends() != ends || token.NotAfter != want.Joins {
@@ -80,9 +80,9 @@ func TestStandingToken(t *testing.T) {
 	}
 
 	// Peers accept the pod's certificate, and learn when its membership ends.
-	leaf, err := MintLeaf(seededRandom("leaf"), namedIdentity(t, "pod"), nw.genesis.Network(), c, 1, testTime, time.Hour)
+	cert, err := MintCertificate(seededRandom("leaf"), namedIdentity(t, "pod"), nw.genesis.Network(), c, 1, testTime, time.Hour)
 	noError(t, err)
-	if m, err := (&Trust{Genesis: nw.genesis}).Judge(leaf.Claims); err != nil || m.Ends != ends {
+	if m, err := (&Trust{Genesis: nw.genesis}).Judge(cert.Claims); err != nil || m.Ends != ends {
 		t.Errorf("the membership ends at %d, want %d: %v", m.Ends, ends, err)
 	}
 }
@@ -170,7 +170,7 @@ func TestStandingTokenLimitsAreEnforced(t *testing.T) {
 		})
 	}
 	t.Run("after the membership ends", func(t *testing.T) {
-		ends, err := (*Rulings)(nil).Judge(nw.pod(t, 1, Server))
+		ends, err := (*Revocations)(nil).Judge(nw.pod(t, 1, Server))
 		noError(t, err)
 		end := testTime.Add(120 * day) // the TTL of 90 days, plus a third
 		noError(t, Over(ends, end))
@@ -192,14 +192,14 @@ func TestRevokedStandingToken(t *testing.T) {
 	exempted := nw.pod(t, 1, Server) // joined with the same token
 	notExempted, err := token.Admit(nw.genesis, namedIdentity(t, "late").Key(), testTime)
 	noError(t, err)
-	rulings := NewRulings([]Ruling{evictToken(nw.root.Key(), token.ID(), exempted)})
-	if ends, err := rulings.Judge(exempted); err != nil || ends != 0 {
+	revocations := NewRevocations([]Revocation{evictToken(nw.root.Key(), token.ID(), exempted)})
+	if ends, err := revocations.Judge(exempted); err != nil || ends != 0 {
 		t.Errorf("exempted member: got expiry %d, %v; want no expiry and no error", ends, err)
 	}
-	_, err = rulings.Judge(notExempted)
+	_, err = revocations.Judge(notExempted)
 	expectRejected(t, nil, err, fmt.Sprintf("its token %s was evicted by %s", token.ID(), nw.root.ID().Short()))
 	// Records about individual members do not change the expiry, even if they exempt the member.
-	ends, err := NewRulings([]Ruling{evict(nw.root.Key(), notExempted), evict(nw.root.Key(), exempted, exempted)}).Judge(exempted)
+	ends, err := NewRevocations([]Revocation{evict(nw.root.Key(), notExempted), evict(nw.root.Key(), exempted, exempted)}).Judge(exempted)
 	if err != nil || ends != token.Ends() {
 		t.Errorf("got expiry %d, %v; want %d", ends, err, token.Ends())
 	}
@@ -222,9 +222,9 @@ func TestStandingTokenIsNotAMember(t *testing.T) {
 		noError(t, err)
 		got, err = VerifyChainKnowing(token.chain.Bytes(), nw.genesis, known)
 		expectRejected(t, got, err, notANode)
-		leaf, err := MintLeaf(seededRandom("leaf"), tokenKey, nw.genesis.Network(), token.chain, 1, testTime, time.Hour)
+		cert, err := MintCertificate(seededRandom("leaf"), tokenKey, nw.genesis.Network(), token.chain, 1, testTime, time.Hour)
 		noError(t, err)
-		m, err := (&Trust{Genesis: nw.genesis}).Judge(leaf.Claims)
+		m, err := (&Trust{Genesis: nw.genesis}).Judge(cert.Claims)
 		expectRejected(t, m, err, "not a member of this network: "+notANode)
 	})
 	t.Run("a node whose token ID ends in a mode byte is a member", func(t *testing.T) {
@@ -234,8 +234,8 @@ func TestStandingTokenIsNotAMember(t *testing.T) {
 		noError(t, err)
 	})
 	t.Run("as the signer of a revocation record", func(t *testing.T) {
-		rulings := NewRulings([]Ruling{evict(tokenKey.Key(), pod), evictToken(tokenKey.Key(), token.ID()), evict(tokenKey.Key(), nw.rootChain)})
-		if ends, err := rulings.Judge(pod); err != nil || ends != token.Ends() {
+		revocations := NewRevocations([]Revocation{evict(tokenKey.Key(), pod), evictToken(tokenKey.Key(), token.ID()), evict(tokenKey.Key(), nw.rootChain)})
+		if ends, err := revocations.Judge(pod); err != nil || ends != token.Ends() {
 			t.Errorf("got expiry %d, %v; want %d and the token's records ignored", ends, err, token.Ends())
 		}
 	})

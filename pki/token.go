@@ -25,7 +25,7 @@ const (
 	MaxToken = 8 << 10
 
 	seedSize      = 16
-	maxLinkBytes  = 1 + 116 + SealSize
+	maxLinkBytes  = 1 + 116 + SignatureSize
 	maxTokenBytes = 8 + 2*PinSize + seedSize + 1 + MaxTokenAddresses*(1+1+MaxAddress) + 1 + MaxDepth*maxLinkBytes + checksumSize
 )
 

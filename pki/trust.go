@@ -15,15 +15,15 @@ type Trust struct {
 	// Certificates with a lower epoch have been revoked.
 	MinEpoch map[ID]uint64
 
-	Rulings *Rulings // revocation records; may be nil
+	Revocations *Revocations // revocation records; may be nil
 }
 
 // A Member is a node whose certificate and admission chain have been verified.
 type Member struct {
-	ID    ID
-	Chain Chain
-	Leaf  LeafClaims
-	Ends  int64 // when a membership from a standing token expires, in Unix seconds; 0 means never
+	ID          ID
+	Chain       Chain
+	Certificate CertificateClaims
+	Ends        int64 // when a membership from a standing token expires, in Unix seconds; 0 means never
 }
 
 // Mode returns the mode in which the member was admitted.
@@ -38,24 +38,24 @@ func (m Member) Mode() Mode { return m.Chain.Mode() }
 // The failed operation has changed no state. The error text is part of the wire protocol.
 var ErrStranger = errors.New("not a member of this network")
 
-// A RevokedLeaf is the error for a certificate that its owner has revoked. Epoch is the
+// A RevokedCertificate is the error for a certificate that its owner has revoked. Epoch is the
 // certificate's epoch (its sequence number), and Lowest is the lowest epoch that is still accepted.
 // The node is accepted again when it presents a current certificate.
-type RevokedLeaf struct{ Epoch, Lowest uint64 }
+type RevokedCertificate struct{ Epoch, Lowest uint64 }
 
 // Error returns a message that includes the revoked epoch and the lowest accepted epoch.
-func (e *RevokedLeaf) Error() string {
+func (e *RevokedCertificate) Error() string {
 	return fmt.Sprintf("leaf epoch %d is revoked, %d is the lowest accepted", e.Epoch, e.Lowest)
 }
 
 // Judge checks that a certificate belongs to a member of the network and returns that member. The
-// claims must come from [VerifyLeaf]. All errors wrap [ErrStranger]. Judge does not check whether
+// claims must come from [VerifyCertificate]. All errors wrap [ErrStranger]. Judge does not check whether
 // the membership has expired; pass the member's Ends field to [Over] for that.
-func (t *Trust) Judge(c LeafClaims) (Member, error) { return t.JudgeWith(c, VerifyChain) }
+func (t *Trust) Judge(c CertificateClaims) (Member, error) { return t.JudgeWith(c, VerifyChain) }
 
 // JudgeWith is like [Trust.Judge], but calls verify instead of [VerifyChain], so the caller can
 // cache verification results.
-func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, error)) (Member, error) {
+func (t *Trust) JudgeWith(c CertificateClaims, verify func([]byte, Genesis) (Chain, error)) (Member, error) {
 	if t == nil || t.Genesis.IsZero() {
 		return Member{}, fmt.Errorf("%w: this node has no network", ErrStranger)
 	}
@@ -70,14 +70,14 @@ func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, err
 	if chain.Subject() != c.Key {
 		return Member{}, fmt.Errorf("%w: the chain is %s's", ErrStranger, chain.Subject().ID().Short())
 	}
-	ends, err := t.Rulings.Judge(chain)
+	ends, err := t.Revocations.Judge(chain)
 	if err != nil {
 		return Member{}, fmt.Errorf("%w: %w", ErrStranger, err)
 	}
 	if lowest := t.MinEpoch[c.ID]; c.Epoch < lowest {
-		return Member{}, fmt.Errorf("%w: %w", ErrStranger, &RevokedLeaf{Epoch: c.Epoch, Lowest: lowest})
+		return Member{}, fmt.Errorf("%w: %w", ErrStranger, &RevokedCertificate{Epoch: c.Epoch, Lowest: lowest})
 	}
-	return Member{ID: c.ID, Chain: chain, Leaf: c, Ends: ends}, nil
+	return Member{ID: c.ID, Chain: chain, Certificate: c, Ends: ends}, nil
 }
 
 // Over checks whether a membership has expired. The ends argument is the expiry time in Unix

@@ -10,12 +10,12 @@ import (
 // Judge accepts a member's certificate unless MinEpoch holds a higher epoch for that same member.
 func TestTrustAcceptsMembers(t *testing.T) {
 	nw := newNetwork(t, "home")
-	claims := nw.leaf(t, "leaf").Claims // the root's certificate, with epoch 7
+	claims := nw.certificate(t, "leaf").Claims // the root's certificate, with epoch 7
 	for _, minEpoch := range []map[ID]uint64{nil, {}, {nw.root.ID(): 7}, {nw.founder.ID(): 99}} {
 		trust := &Trust{Genesis: nw.genesis, MinEpoch: minEpoch}
 		got, err := trust.Judge(claims)
 		noError(t, err)
-		if got.ID != nw.root.ID() || got.Mode() != Server || got.Chain.Subject() != nw.root.Key() || got.Leaf.Hash != claims.Hash {
+		if got.ID != nw.root.ID() || got.Mode() != Server || got.Chain.Subject() != nw.root.Key() || got.Certificate.Hash != claims.Hash {
 			t.Errorf("Judge = %+v, want the root in server mode with its chain and certificate", got)
 		}
 	}
@@ -27,10 +27,10 @@ func TestTrustRefusesNonMembers(t *testing.T) {
 	home, away := newNetwork(t, "home"), newNetwork(t, "away")
 	// The root has revoked its certificates below epoch 8. Cases with epoch 9 therefore fail for other reasons.
 	trust := &Trust{Genesis: home.genesis, MinEpoch: map[ID]uint64{home.root.ID(): 8}}
-	mint := func(i *Identity, network NetworkID, chain Chain, epoch uint64) LeafClaims {
-		leaf, err := MintLeaf(seededRandom("leaf"), i, network, chain, epoch, testTime, time.Hour)
+	mint := func(i *Identity, network NetworkID, chain Chain, epoch uint64) CertificateClaims {
+		cert, err := MintCertificate(seededRandom("leaf"), i, network, chain, epoch, testTime, time.Hour)
 		noError(t, err)
-		return leaf.Claims
+		return cert.Claims
 	}
 	client, outsider := namedIdentity(t, "a"), namedIdentity(t, "stranger")
 	clientChain, err := home.rootChain.Admit(home.root, client.Key(), Nomination{Mode: Client}, testTime)
@@ -39,7 +39,7 @@ func TestTrustRefusesNonMembers(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		trust  *Trust
-		claims LeafClaims
+		claims CertificateClaims
 		want   string
 	}{
 		{"nothing is trusted", nil, mint(home.root, homeID, home.rootChain, 9), "this node has no network"},

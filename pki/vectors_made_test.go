@@ -33,7 +33,7 @@ func makeVectors(t testing.TB) []vector {
 	v.token, err = NewToken(bytes.NewReader(bytes.Repeat([]byte{0xb0}, 16)), Server, testTime.Add(30*time.Minute), v.genesis.Network(), v.root.ID(),
 		[]string{"192.0.2.1:7402", "[2001:db8::1]:7402", "g2g.example:7402"})
 	noError(t, err)
-	return slices.Concat(v.ids(t), v.addresses(), v.signatures(t), v.founding(t), v.chains(t), v.tokens(t), v.nominations(t), v.claims(t), v.certificates(t), v.standing(t), v.rulings(t))
+	return slices.Concat(v.ids(t), v.addresses(), v.signatures(t), v.founding(t), v.chains(t), v.tokens(t), v.nominations(t), v.claims(t), v.certificates(t), v.standing(t), v.revocations(t))
 }
 
 // numbered returns the identity whose private key is the byte n repeated 32 times.
@@ -87,28 +87,28 @@ func (w vectorWorld) addresses() []vector {
 
 // signatures returns the vectors for signing a payload, and for verifying an envelope.
 func (w vectorWorld) signatures(t testing.TB) []vector {
-	e, err := w.root.Seal(DomainContact, w.genesis.Network(), []byte("payload"))
+	e, err := w.root.Sign(DomainMemberRecord, w.genesis.Network(), []byte("payload"))
 	noError(t, err)
 	good := e.AppendBinary(nil)
 	envelopeVector := func(name string, d Domain, network string, b []byte) vector {
 		return vector{Kind: "envelope", Name: name, In: fields{"domain": string(d), "network": network, "envelope": hex.EncodeToString(b)}}
 	}
-	malleated := Envelope{Key: e.Key, Payload: e.Payload, Seal: malleateSignature(e.Seal)}
-	weak := Envelope{Key: Key{1}, Payload: e.Payload, Seal: forgeSignature(Key{1}, signedMessage(DomainContact, w.genesis.Network(), e.Payload))}
+	malleated := Envelope{Key: e.Key, Payload: e.Payload, Signature: malleateSignature(e.Signature)}
+	weak := Envelope{Key: Key{1}, Payload: e.Payload, Signature: forgeSignature(Key{1}, signedMessage(DomainMemberRecord, w.genesis.Network(), e.Payload))}
 	return []vector{
 		{Kind: "seal", Name: "one", In: fields{
-			"private": hex.EncodeToString(bytes.Repeat([]byte{2}, 32)), "domain": string(DomainContact), "network": w.network(), "payload": hex.EncodeToString([]byte("payload")),
+			"private": hex.EncodeToString(bytes.Repeat([]byte{2}, 32)), "domain": string(DomainMemberRecord), "network": w.network(), "payload": hex.EncodeToString([]byte("payload")),
 		}},
-		envelopeVector("one", DomainContact, w.network(), good),
+		envelopeVector("one", DomainMemberRecord, w.network(), good),
 		envelopeVector("bad: another domain", DomainNomination, w.network(), good),
-		envelopeVector("bad: another network", DomainContact, otherNetwork, good),
+		envelopeVector("bad: another network", DomainMemberRecord, otherNetwork, good),
 		// The payload occupies bytes 34 to 40 of the envelope, and the signature follows it.
-		envelopeVector("bad: changed payload", DomainContact, w.network(), flipBit(good, 8*35)),
-		envelopeVector("bad: changed seal", DomainContact, w.network(), flipBit(good, 8*50)),
-		envelopeVector("bad: the group's order added to S", DomainContact, w.network(), malleated.AppendBinary(nil)),
-		envelopeVector("bad: a key of small order", DomainContact, w.network(), weak.AppendBinary(nil)),
-		envelopeVector("bad: cut", DomainContact, w.network(), good[:len(good)-1]),
-		envelopeVector("bad: a byte behind it", DomainContact, w.network(), append(good[:len(good):len(good)], 0)),
+		envelopeVector("bad: changed payload", DomainMemberRecord, w.network(), flipBit(good, 8*35)),
+		envelopeVector("bad: changed seal", DomainMemberRecord, w.network(), flipBit(good, 8*50)),
+		envelopeVector("bad: the group's order added to S", DomainMemberRecord, w.network(), malleated.AppendBinary(nil)),
+		envelopeVector("bad: a key of small order", DomainMemberRecord, w.network(), weak.AppendBinary(nil)),
+		envelopeVector("bad: cut", DomainMemberRecord, w.network(), good[:len(good)-1]),
+		envelopeVector("bad: a byte behind it", DomainMemberRecord, w.network(), append(good[:len(good):len(good)], 0)),
 	}
 }
 
@@ -116,7 +116,7 @@ func (w vectorWorld) signatures(t testing.TB) []vector {
 func (w vectorWorld) founding(t testing.TB) []vector {
 	payload := w.genesis.envelope.Payload
 	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) string {
-		e, err := i.Seal(d, network, payload)
+		e, err := i.Sign(d, network, payload)
 		noError(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
 	}
@@ -125,7 +125,7 @@ func (w vectorWorld) founding(t testing.TB) []vector {
 	return []vector{
 		{Kind: "genesis", Name: "one", In: fields{"genesis": hex.EncodeToString(w.genesis.Bytes())}},
 		{Kind: "genesis", Name: "bad: sealed by a stranger", In: fields{"genesis": sign(w.outsider, DomainGenesis, NetworkID{}, payload)}},
-		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": sign(w.founder, DomainContact, NetworkID{}, payload)}},
+		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": sign(w.founder, DomainMemberRecord, NetworkID{}, payload)}},
 		{Kind: "genesis", Name: "bad: sealed in a network", In: fields{"genesis": sign(w.founder, DomainGenesis, w.genesis.Network(), payload)}},
 		{Kind: "genesis", Name: "bad: name", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, badName)}},
 		{Kind: "genesis", Name: "bad: version", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, flipBit(payload, 1))}},
@@ -212,7 +212,7 @@ func (w vectorWorld) nominations(t testing.TB) []vector {
 	nominationVector := func(name string, signer *Identity, change func(*Nomination)) vector {
 		n := n
 		change(&n)
-		e, err := signer.Seal(DomainNomination, w.genesis.Network(), n.payload())
+		e, err := signer.Sign(DomainNomination, w.genesis.Network(), n.payload())
 		noError(t, err)
 		return vector{Kind: "nomination", Name: name, In: fields{"network": w.network(), "envelope": hex.EncodeToString(e.AppendBinary(nil))}}
 	}
@@ -253,12 +253,12 @@ func (w vectorWorld) claims(t testing.TB) []vector {
 func (w vectorWorld) certificates(t testing.TB) []vector {
 	chain, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
 	noError(t, err)
-	leaf, err := MintLeaf(bytes.NewReader(bytes.Repeat([]byte{5}, 32)), w.root, w.genesis.Network(), chain, 7, testTime, 24*time.Hour)
+	cert, err := MintCertificate(bytes.NewReader(bytes.Repeat([]byte{5}, 32)), w.root, w.genesis.Network(), chain, 7, testTime, 24*time.Hour)
 	noError(t, err)
-	d := draftOf(t, leaf)
+	d := draftOf(t, cert)
 	spki, err := x509.MarshalPKIXPublicKey(d.public)
 	noError(t, err)
-	leafVector := func(name string, now time.Time, der []byte) vector {
+	certificateVector := func(name string, now time.Time, der []byte) vector {
 		return vector{Kind: "leaf", Name: name, In: fields{"now": fmt.Sprint(now.Unix()), "certificate": hex.EncodeToString(der)}}
 	}
 	redated := d
@@ -266,20 +266,20 @@ func (w vectorWorld) certificates(t testing.TB) []vector {
 	noChain := d
 	noChain.extensions = d.extensions[:1]
 	identityExt := d.extensions[0].Value
-	der := leaf.Certificate.Certificate[0]
+	der := cert.TLS.Certificate[0]
 	return []vector{
 		{Kind: "leaf-payload", Name: "one", In: fields{
 			"spki": hex.EncodeToString(spki), "not_before": fmt.Sprint(d.notBefore.Unix()), "not_after": fmt.Sprint(d.notAfter.Unix()), "epoch": "7", "chain": hex.EncodeToString(chain.Bytes()),
 		}},
-		leafVector("one", testTime, der),
-		leafVector("bad: expired", testTime.AddDate(0, 1, 0), der),
-		leafVector("bad: not yet valid", testTime.AddDate(0, -1, 0), der),
-		leafVector("bad: re-dated with the leaf's key", testTime.AddDate(0, 1, 0), redated.der(t)),
-		leafVector("bad: broken self-signature", testTime, flipBit(der, 8*len(der)-20)),
-		leafVector("bad: another epoch", testTime, d.withExtension(0, flipBit(identityExt, 8*72)).der(t)), // the epoch ends at byte 72
-		leafVector("bad: another chain", testTime, d.withExtension(1, []byte{0}).der(t)),
-		leafVector("bad: no chain", testTime, noChain.der(t)),
-		leafVector("bad: a byte behind the identity", testTime, d.withExtension(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t)),
+		certificateVector("one", testTime, der),
+		certificateVector("bad: expired", testTime.AddDate(0, 1, 0), der),
+		certificateVector("bad: not yet valid", testTime.AddDate(0, -1, 0), der),
+		certificateVector("bad: re-dated with the leaf's key", testTime.AddDate(0, 1, 0), redated.der(t)),
+		certificateVector("bad: broken self-signature", testTime, flipBit(der, 8*len(der)-20)),
+		certificateVector("bad: another epoch", testTime, d.withExtension(0, flipBit(identityExt, 8*72)).der(t)), // the epoch ends at byte 72
+		certificateVector("bad: another chain", testTime, d.withExtension(1, []byte{0}).der(t)),
+		certificateVector("bad: no chain", testTime, noChain.der(t)),
+		certificateVector("bad: a byte behind the identity", testTime, d.withExtension(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t)),
 	}
 }
 
@@ -319,45 +319,45 @@ func (w vectorWorld) standing(t testing.TB) []vector {
 	}
 }
 
-// rulings returns the vectors for opening a revocation record, and for checking a chain against a set of records.
-func (w vectorWorld) rulings(t testing.TB) []vector {
+// revocations returns the vectors for opening a revocation record, and for checking a chain against a set of records.
+func (w vectorWorld) revocations(t testing.TB) []vector {
 	root, pod, token := w.pod(t)
-	sign := func(i *Identity, r Ruling) string {
-		e, err := i.Seal(DomainRuling, w.genesis.Network(), r.Payload())
+	sign := func(i *Identity, r Revocation) string {
+		e, err := i.Sign(DomainRevocation, w.genesis.Network(), r.Payload())
 		noError(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
 	}
-	evictMember := Ruling{Node: w.member.ID(), Out: true, Version: uint64(testTime.UnixMilli()), Until: token.Ends(), Name: "node-c", Reason: "laptop stolen"}
-	revokeToken := Ruling{Token: token.ID(), Out: true, Version: 2, Mode: Server, Joins: token.NotAfter, Name: "web", Kept: []ChainPin{pod.Pin()}}
-	evictRoot := Ruling{Node: w.root.ID(), Out: true, Version: 1}
+	evictMember := Revocation{Node: w.member.ID(), Out: true, Version: uint64(testTime.UnixMilli()), Until: token.Ends(), Name: "node-c", Reason: "laptop stolen"}
+	revokeToken := Revocation{Token: token.ID(), Out: true, Version: 2, Mode: Server, Joins: token.NotAfter, Name: "web", Kept: []ChainPin{pod.Pin()}}
+	evictRoot := Revocation{Node: w.root.ID(), Out: true, Version: 1}
 	evictRootKeepMember := evictRoot
 	evictRootKeepMember.Kept = []ChainPin{pod.Pin()}
-	evictToken := Ruling{Token: token.ID(), Out: true, Version: 1}
+	evictToken := Revocation{Token: token.ID(), Out: true, Version: 1}
 	copiedMarker := revokeToken
 	copiedMarker.Kept = []ChainPin{confinedMarker(revokeToken.Version - 1), pod.Pin()}
-	bad := func(name string, change func(*Ruling)) vector {
+	bad := func(name string, change func(*Revocation)) vector {
 		r := revokeToken
 		change(&r)
 		return vector{Kind: "ruling", Name: "bad: " + name, In: fields{"network": w.network(), "envelope": sign(w.root, r)}}
 	}
-	judge := func(name string, c Chain, rulings ...string) vector {
+	judge := func(name string, c Chain, revocations ...string) vector {
 		return vector{Kind: "judge", Name: name, In: fields{
-			"genesis": hex.EncodeToString(w.genesis.Bytes()), "chain": hex.EncodeToString(c.Bytes()), "rulings": strings.Join(rulings, " "),
+			"genesis": hex.EncodeToString(w.genesis.Bytes()), "chain": hex.EncodeToString(c.Bytes()), "rulings": strings.Join(revocations, " "),
 		}}
 	}
 	return []vector{
 		{Kind: "ruling", Name: "a node", In: fields{"network": w.network(), "envelope": sign(w.root, evictMember)}},
 		{Kind: "ruling", Name: "a token, one member stays", In: fields{"network": w.network(), "envelope": sign(w.root, revokeToken)}},
 		{Kind: "ruling", Name: "bad: another network", In: fields{"network": otherNetwork, "envelope": sign(w.root, evictMember)}},
-		bad("no subject", func(r *Ruling) { r.Token = TokenID{} }),
-		bad("version 0", func(r *Ruling) { r.Version = 0 }),
-		bad("reason", func(r *Ruling) { r.Reason = "\x1b[2J" }),
-		bad("forgotten although it keeps a chain", func(r *Ruling) { r.Until = 1 }),
+		bad("no subject", func(r *Revocation) { r.Token = TokenID{} }),
+		bad("version 0", func(r *Revocation) { r.Version = 0 }),
+		bad("reason", func(r *Revocation) { r.Reason = "\x1b[2J" }),
+		bad("forgotten although it keeps a chain", func(r *Revocation) { r.Until = 1 }),
 		judge("no rulings", root),
 		judge("by a standing token", pod),
 		judge("its token is out, it stays", pod, sign(w.root, revokeToken)),
 		judge("from below", root, sign(w.member, evictRoot)),
-		judge("the uppermost counts", pod, sign(w.root, evictMember), sign(w.founder, Ruling{Node: evictMember.Node, Out: true, Version: 1, Kept: []ChainPin{pod.Pin()}})),
+		judge("the uppermost counts", pod, sign(w.root, evictMember), sign(w.founder, Revocation{Node: evictMember.Node, Out: true, Version: 1, Kept: []ChainPin{pod.Pin()}})),
 		judge("the member above is out and speaks no more", pod, sign(w.founder, evictRootKeepMember), sign(w.root, evictMember)),
 		judge("bad: the member above is out", root, sign(w.founder, evictRootKeepMember)),
 		judge("bad: evicted", pod, sign(w.root, evictMember)),

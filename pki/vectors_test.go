@@ -82,7 +82,7 @@ var kinds = map[string]func(fields) (fields, error){
 		if err != nil {
 			return nil, err
 		}
-		e, err := i.Seal(Domain(in["domain"]), in.network(), in.bytes("payload"))
+		e, err := i.Sign(Domain(in["domain"]), in.network(), in.bytes("payload"))
 		message := signedMessage(Domain(in["domain"]), in.network(), in.bytes("payload"))
 		return fields{"message": hex.EncodeToString(message), "key": hex.EncodeToString(e.Key[:]), "envelope": hex.EncodeToString(e.AppendBinary(nil))}, err
 	},
@@ -117,13 +117,13 @@ var kinds = map[string]func(fields) (fields, error){
 		if err != nil {
 			return nil, err
 		}
-		r, err := OpenRuling(e, in.network())
+		r, err := OpenRevocation(e, in.network())
 		var kept []string
 		for _, k := range r.Kept {
 			kept = append(kept, hex.EncodeToString(k[:]))
 		}
 		return fields{
-			"payload": hex.EncodeToString(e.Payload), "sealer": hex.EncodeToString(r.Sealer[:]), "node": hex.EncodeToString(r.Node[:]), "token_id": r.Token.String(),
+			"payload": hex.EncodeToString(e.Payload), "sealer": hex.EncodeToString(r.Signer[:]), "node": hex.EncodeToString(r.Node[:]), "token_id": r.Token.String(),
 			"out": fmt.Sprint(r.Out), "version": fmt.Sprint(r.Version), "until": fmt.Sprint(r.Until), "mode": fmt.Sprint(uint8(r.Mode)), "joins": fmt.Sprint(r.Joins),
 			"name": r.Name, "reason": r.Reason, "kept": strings.Join(kept, " "),
 		}, err
@@ -133,19 +133,19 @@ var kinds = map[string]func(fields) (fields, error){
 		if err != nil {
 			return nil, err
 		}
-		var list []Ruling
+		var list []Revocation
 		for envelope := range strings.FieldsSeq(in["rulings"]) {
 			e, err := ParseEnvelope(fields{"envelope": envelope}.bytes("envelope"))
 			if err != nil {
 				return nil, err
 			}
-			r, err := OpenRuling(e, in.genesis().Network())
+			r, err := OpenRevocation(e, in.genesis().Network())
 			if err != nil {
 				return nil, err
 			}
 			list = append(list, r)
 		}
-		ends, err := NewRulings(list).Judge(c)
+		ends, err := NewRevocations(list).Judge(c)
 		return fields{"ends": fmt.Sprint(ends)}, err
 	},
 	"token": func(in fields) (fields, error) {
@@ -183,16 +183,16 @@ var kinds = map[string]func(fields) (fields, error){
 	},
 	"claim": func(in fields) (fields, error) {
 		c := Claim{
-			Binding: in.binding(), Nominator: Pin(in.bytes("nominator_pin")), TokenKey: in.key("token_key"), JoinerKey: in.key("joiner_key"), TokenSeal: in.bytes("token_seal"), IdentitySeal: in.bytes("identity_seal"),
+			Binding: in.binding(), Nominator: Pin(in.bytes("nominator_pin")), TokenKey: in.key("token_key"), JoinerKey: in.key("joiner_key"), TokenSignature: in.bytes("token_seal"), IdentitySignature: in.bytes("identity_seal"),
 		}
 		return fields{}, c.Verify()
 	},
 	"leaf-payload": func(in fields) (fields, error) {
-		payload := leafPayload(in.bytes("spki"), time.Unix(in.number("not_before"), 0), time.Unix(in.number("not_after"), 0), uint64(in.number("epoch")), in.bytes("chain"))
+		payload := certificatePayload(in.bytes("spki"), time.Unix(in.number("not_before"), 0), time.Unix(in.number("not_after"), 0), uint64(in.number("epoch")), in.bytes("chain"))
 		return fields{"payload": hex.EncodeToString(payload)}, nil
 	},
 	"leaf": func(in fields) (fields, error) {
-		c, err := VerifyLeaf(time.Unix(in.number("now"), 0), [][]byte{in.bytes("certificate")})
+		c, err := VerifyCertificate(time.Unix(in.number("now"), 0), [][]byte{in.bytes("certificate")})
 		return fields{
 			"key": hex.EncodeToString(c.Key[:]), "network": hex.EncodeToString(c.Network[:]), "epoch": fmt.Sprint(c.Epoch), "not_before": fmt.Sprint(c.NotBefore.Unix()),
 			"not_after": fmt.Sprint(c.NotAfter.Unix()), "chain": hex.EncodeToString(c.Chain),
@@ -204,7 +204,7 @@ var kinds = map[string]func(fields) (fields, error){
 func (f fields) binding() Binding {
 	return Binding{
 		Exporter: [32]byte(f.bytes("exporter")), Nonce: [32]byte(f.bytes("nonce")), Network: f.network(), Acceptor: ID(f.bytes("acceptor")), Joiner: ID(f.bytes("joiner")),
-		Token: TokenID(f.bytes("token_id")), Mode: Mode(f.number("mode")), Contact: [32]byte(f.bytes("contact_hash")),
+		Token: TokenID(f.bytes("token_id")), Mode: Mode(f.number("mode")), RecordHash: [32]byte(f.bytes("contact_hash")),
 	}
 }
 

@@ -45,20 +45,20 @@ func (p *snapshot) isCurrent(peer *adminpb.Peer) bool {
 	return running(peer) && !slices.Contains(p.lost.Peers, peer)
 }
 
-// currentDistance returns a peer's divergence, or NaN if it is unknown or out of date.
-func (p *snapshot) currentDistance(peer *adminpb.Peer) float64 {
+// currentDivergence returns a peer's divergence, or NaN if it is unknown or out of date.
+func (p *snapshot) currentDivergence(peer *adminpb.Peer) float64 {
 	if !p.isCurrent(peer) {
 		return math.NaN()
 	}
-	return distanceOf(peer)
+	return divergenceOf(peer)
 }
 
-// meanDistanceOf returns the mean of the peers' current divergences, or NaN if none has one.
-func (p *snapshot) meanDistanceOf(peers []*adminpb.Peer) float64 {
+// meanDivergenceOf returns the mean of the peers' current divergences, or NaN if none has one.
+func (p *snapshot) meanDivergenceOf(peers []*adminpb.Peer) float64 {
 	sum := 0.0
 	n := 0
 	for _, peer := range peers {
-		if d := p.currentDistance(peer); !math.IsNaN(d) {
+		if d := p.currentDivergence(peer); !math.IsNaN(d) {
 			sum += d
 			n++
 		}
@@ -73,7 +73,7 @@ func outliersOf(p *snapshot) (outliers []*adminpb.Peer) {
 	} else {
 		outliers = p.divergedMinority()
 	}
-	slices.SortStableFunc(outliers, func(a, b *adminpb.Peer) int { return cmp.Compare(distanceOf(b), distanceOf(a)) })
+	slices.SortStableFunc(outliers, func(a, b *adminpb.Peer) int { return cmp.Compare(divergenceOf(b), divergenceOf(a)) })
 	return outliers
 }
 
@@ -89,7 +89,7 @@ func (p *snapshot) dataNeedsAttention(peer *adminpb.Peer) bool {
 // dataCell returns a peer's entry in the DATA column. It is a word, because a divergence means little without the
 // explanation that the peer's page and the data panel have space for.
 func dataCell(s *scene, peer *adminpb.Peer) word {
-	level := thresholdLevel(s.snap.currentDistance(peer))
+	level := thresholdLevel(s.snap.currentDivergence(peer))
 	if s.snap.byHash {
 		level = s.snap.hashLevel(peer)
 	}
@@ -101,7 +101,7 @@ func dataCell(s *scene, peer *adminpb.Peer) word {
 		return word{plain, "same"}
 	case level == inSyncLevel:
 		return word{plain, "similar"}
-	case level == differsLevel && s.syncing(s.snap.currentDistance(peer)):
+	case level == differsLevel && s.syncing(s.snap.currentDivergence(peer)):
 		return word{plain, "syncing"}
 	case level.style == bad:
 		return word{bold | bad, level.text}

@@ -59,7 +59,7 @@ func (p *snapshot) hashBands() (bands []band) {
 	all := p.dataPeers()
 	for _, level := range []word{outlierLevel, differsLevel, offLevel, unknownLevel, inSyncLevel} {
 		peers := peersWhere(all, func(peer *adminpb.Peer) bool { return p.hashLevel(peer) == level })
-		value := divergence(level, p.meanDistanceOf(peers))
+		value := divergence(level, p.meanDivergenceOf(peers))
 		if level == unknownLevel { // at most some of these peers have a divergence
 			value = "-"
 		}
@@ -73,17 +73,17 @@ func (p *snapshot) hashBands() (bands []band) {
 func divergence(level word, d float64) string {
 	switch {
 	case level == inSyncLevel:
-		return distance(0)
+		return divergenceText(0)
 	case d >= 0 && d < 0.005:
 		return "<0.01"
 	}
-	return distance(d)
+	return divergenceText(d)
 }
 
 // hashDetails describes a peer's data for its page.
 func (p *snapshot) hashDetails(peer *adminpb.Peer) word {
 	details := p.hashLevel(peer)
-	d := p.currentDistance(peer)
+	d := p.currentDivergence(peer)
 	suffix := ""
 	if !math.IsNaN(d) {
 		suffix = ", divergence " + divergence(details, d)

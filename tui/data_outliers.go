@@ -17,18 +17,18 @@ const (
 // relativeOutliers returns the peers whose divergence is several times that of most others. Only a peer that does not
 // replicate can be one, because any other may just be catching up.
 func (p *snapshot) relativeOutliers() []*adminpb.Peer {
-	limit := outlierFactor * p.typicalDistance()
-	return peersWhere(p.peersWithSync(syncOff), func(peer *adminpb.Peer) bool { return distanceOf(peer) >= limit })
+	limit := outlierFactor * p.typicalDivergence()
+	return peersWhere(p.peersWithSync(syncOff), func(peer *adminpb.Peer) bool { return divergenceOf(peer) >= limit })
 }
 
-// typicalDistance returns a divergence that most peers do not exceed, or NaN if the peers provide no scale.
+// typicalDivergence returns a divergence that most peers do not exceed, or NaN if the peers provide no scale.
 //
 // A divergence is in the units of the data, so only other divergences show whether it is large. Those that are 0 or that
 // replication is about to remove show nothing: next to them, a single missing sample would look enormous.
-func (p *snapshot) typicalDistance() float64 {
+func (p *snapshot) typicalDivergence() float64 {
 	var all, lasting []float64
 	for _, peer := range p.dataPeers() {
-		d := p.currentDistance(peer)
+		d := p.currentDivergence(peer)
 		sync := p.syncOf(peer)
 		if sync == syncSame {
 			d = 0 // its data signature may lag behind its hash

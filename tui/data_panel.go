@@ -72,12 +72,12 @@ func drawData(a area, s *scene) {
 
 // meanWords returns the mean divergence from all peers and its trend, for the border of the panel.
 func meanWords(s *scene) []word {
-	mean := meanDistance(s.snap.Snapshot)
+	mean := meanDivergence(s.snap.Snapshot)
 	if math.IsNaN(mean) {
 		return nil
 	}
 	if !s.snap.byHash {
-		return []word{{s.dataStyle(thresholdLevel(mean).style), "mean " + distance(mean) + " " + s.thresholdTrend(mean).arrow}}
+		return []word{{s.dataStyle(thresholdLevel(mean).style), "mean " + divergenceText(mean) + " " + s.thresholdTrend(mean).arrow}}
 	}
 	level := offLevel
 	direction := s.hashTrend(s.snap.GetPeers())

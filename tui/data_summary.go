@@ -39,7 +39,7 @@ func hashVerdict(s *scene) phrase {
 	case sync == syncDifferent: // before the outliers, which last and would hide it
 		return differsVerdict(s)
 	case len(outliers) > 0:
-		return outlierVerdict(outliers, divergence(outlierLevel, distanceOf(outliers[0])))
+		return outlierVerdict(outliers, divergence(outlierLevel, divergenceOf(outliers[0])))
 	case sync == syncSame && len(same) > 0: // the peers that agreed may all have gone silent
 		return namingOffPeers(s, inSyncVerdict(len(same), len(peers)), off)
 	case len(peers) == 0:
@@ -84,7 +84,7 @@ func namingOffPeers(s *scene, p phrase, off []*adminpb.Peer) phrase {
 	who := somePeers(off, 1)
 	note := "; replication off on " + who
 	longer := phrase{noted(7, p[0], note), noted(4, p[len(p)-1], "; "+who+" not replicating")}
-	if mean := s.snap.meanDistanceOf(off); !math.IsNaN(mean) {
+	if mean := s.snap.meanDivergenceOf(off); !math.IsNaN(mean) {
 		longer = slices.Insert(longer, 0, noted(9, p[0], note+", divergence "+divergence(offLevel, mean)))
 	}
 	return append(longer, p...)
@@ -101,7 +101,7 @@ func differsVerdict(s *scene) phrase {
 	}
 	st := s.dataStyle(bold | warn)
 	label := word{plain, "data "}
-	mean := s.snap.meanDistanceOf(peers)
+	mean := s.snap.meanDivergenceOf(peers)
 	if math.IsNaN(mean) { // one side is empty, or the dimensions differ
 		return phrase{say(4, label, word{st, "differs" + from}), say(0, label, word{st, "differs"})}
 	}
@@ -129,7 +129,7 @@ func offVerdict(s *scene, where string) phrase {
 	label := word{plain, "replication off"}
 	long := word{plain, "data replication off " + where}
 	peers := s.snap.dataPeers()
-	mean := s.snap.meanDistanceOf(peers)
+	mean := s.snap.meanDivergenceOf(peers)
 	if math.IsNaN(mean) || mean <= roundingError {
 		return phrase{say(8, long), say(0, label)}
 	}

@@ -29,7 +29,7 @@ func dataSnapshot(sync string, peers ...*adminpb.Peer) *adminpb.Snapshot {
 		p.Id = p.Name
 	}
 	s := &adminpb.Snapshot{TimeMs: worldEnd.UnixMilli(), Self: self, Peers: peers}
-	if mean := newSnapshot(s).meanDistanceOf(peers); !math.IsNaN(mean) {
+	if mean := newSnapshot(s).meanDivergenceOf(peers); !math.IsNaN(mean) {
 		self.Signature.MeanDistance = &mean
 	}
 	return s

@@ -16,7 +16,7 @@ const (
 
 // diverged reports whether a running peer holds data of another kind than this node.
 func diverged(p *adminpb.Peer) bool {
-	return distanceOf(p) >= divergedThreshold && running(p)
+	return divergenceOf(p) >= divergedThreshold && running(p)
 }
 
 // divergedMinority returns the diverged peers, unless they are the majority.
@@ -48,8 +48,8 @@ func (p *snapshot) thresholdBands() (bands []band) {
 	// One divergence for each level, in display order: diverged, drift, unknown and in sync.
 	for _, d := range []float64{divergedThreshold, driftThreshold, math.NaN(), 0} {
 		level := thresholdLevel(d)
-		peers := peersWhere(compared, func(peer *adminpb.Peer) bool { return thresholdLevel(p.currentDistance(peer)) == level })
-		bands = append(bands, band{level, distance(p.meanDistanceOf(peers)), peers})
+		peers := peersWhere(compared, func(peer *adminpb.Peer) bool { return thresholdLevel(p.currentDivergence(peer)) == level })
+		bands = append(bands, band{level, divergenceText(p.meanDivergenceOf(peers)), peers})
 	}
 	return bands
 }
@@ -66,7 +66,7 @@ func (s *scene) thresholdTrend(mean float64) trend {
 
 // thresholdVerdict is the dataVerdict for data without a hash.
 func thresholdVerdict(s *scene) phrase {
-	mean := meanDistance(s.snap.Snapshot)
+	mean := meanDivergence(s.snap.Snapshot)
 	looksInSync := math.IsNaN(mean) || mean < driftThreshold
 	switch self := s.snap.GetSelf(); {
 	case looksInSync && percentReceived(self) != "": // a part of the data can resemble the whole
@@ -74,12 +74,12 @@ func thresholdVerdict(s *scene) phrase {
 	case math.IsNaN(mean):
 		return noDataVerdict()
 	case len(s.snap.outliers) > 0:
-		return outlierVerdict(s.snap.outliers, distance(distanceOf(s.snap.outliers[0])))
+		return outlierVerdict(s.snap.outliers, divergenceText(divergenceOf(s.snap.outliers[0])))
 	}
 
 	level := thresholdLevel(mean)
 	direction := s.thresholdTrend(mean)
-	value := distance(mean)
+	value := divergenceText(mean)
 	st := bold | s.dataStyle(level.style)
 	brief := phrase{say(0, word{st, level.text + " " + value + direction.arrow}), say(0, word{st, "data " + value + direction.arrow})}
 

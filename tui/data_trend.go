@@ -40,7 +40,7 @@ func (s *scene) trendOf(peers []*adminpb.Peer, slots int, smallestChange float64
 			continue
 		}
 
-		samples := s.past.window(p.GetId(), distances, s.slot(), slots)
+		samples := s.past.window(p.GetId(), divergences, s.slot(), slots)
 		early, late := meanOf(samples[:slots/3]), meanOf(samples[slots-slots/3:])
 		if !math.IsNaN(early + late) { // the sum is NaN if either mean is
 			before += early
@@ -73,7 +73,7 @@ func (s *scene) converging() bool {
 		return false
 	}
 	if !s.snap.byHash {
-		return s.thresholdTrend(meanDistance(s.snap.Snapshot)) == falling
+		return s.thresholdTrend(meanDivergence(s.snap.Snapshot)) == falling
 	}
 
 	// The peers that have caught up count too, because a single peer's divergence can rise on the way.

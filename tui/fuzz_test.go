@@ -44,7 +44,7 @@ func (h hostile) dataSync() string {
 	return values[h.IntN(len(values))]
 }
 
-func (h hostile) leaf() *adminpb.Leaf {
+func (h hostile) certificate() *adminpb.Leaf {
 	if h.IntN(4) == 0 {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (h hostile) peer() *adminpb.Peer {
 	states := []string{"alive", "late", "dead", "left", "evicted", "", "odd"}
 	p := &adminpb.Peer{
 		Id: h.text(), Name: h.text(), Mode: []string{"server", "client", ""}[h.IntN(3)], State: states[h.IntN(len(states))], Reason: h.text(),
-		Unreachable: h.IntN(4) == 0, AgeMs: h.integer(), LimitMs: h.integer(), Leaf: h.leaf(), LatencyMs: h.optionalNumber(), MedianMs: h.optionalNumber(), P99Ms: h.optionalNumber(),
+		Unreachable: h.IntN(4) == 0, AgeMs: h.integer(), LimitMs: h.integer(), Leaf: h.certificate(), LatencyMs: h.optionalNumber(), MedianMs: h.optionalNumber(), P99Ms: h.optionalNumber(),
 		Distance: h.optionalNumber(), OwnMs: h.integer(), Group: []string{"", "A", "B", "ZZ", "日"}[h.IntN(5)], Position: uint32(h.IntN(5)),
 		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.integer(), LastExchangeMs: h.integer(), DataSync: h.dataSync(),
 	}
@@ -94,7 +94,7 @@ func (h hostile) tokens() tokensMsg {
 func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: at, Self: &adminpb.Self{
 		Id: h.text(), Name: h.text(), Network: h.text(), NetworkName: h.text(), UptimeMs: h.integer(), GossipAddress: h.text(), LimitMs: h.integer(),
-		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
+		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.certificate(),
 		Signature: &adminpb.Signature{Count: uint64(h.integer()), MeanDistance: h.optionalNumber()},
 		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
 		DataSync: h.dataSync(), DataHash: h.text(), DataOverCapacity: h.IntN(9) == 0,

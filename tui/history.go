@@ -27,7 +27,7 @@ type metric int
 const (
 	latencies metric = iota
 	ages
-	distances
+	divergences
 	undisputed // 1 while the peer's data are not known to differ from the node's
 	metrics
 )
@@ -91,7 +91,7 @@ func (h *history) add(s *adminpb.Snapshot) {
 		}
 		byMetric[latencies].set(slot, currentLatency(p))
 		byMetric[ages].set(slot, float64(p.GetAgeMs()))
-		byMetric[distances].set(slot, distanceOf(p))
+		byMetric[divergences].set(slot, divergenceOf(p))
 		if p.GetDataSync() != syncDifferent {
 			byMetric[undisputed].set(slot, 1)
 		}
@@ -136,7 +136,7 @@ func (h *history) load(past *adminpb.History, slot int64) {
 		if byMetric := h.seriesOf(p.GetId()); byMetric != nil {
 			fill(&byMetric[latencies], p.GetLatencyMs())
 			fill(&byMetric[ages], p.GetAgeMs())
-			fill(&byMetric[distances], p.GetDistance())
+			fill(&byMetric[divergences], p.GetDistance())
 		}
 	}
 }
@@ -189,10 +189,10 @@ func currentLatency(p *adminpb.Peer) float64 {
 	return latencyOf(p)
 }
 
-func distanceOf(p *adminpb.Peer) float64 { return orNaN(p.Distance) }
+func divergenceOf(p *adminpb.Peer) float64 { return orNaN(p.Distance) }
 
-// meanDistance returns the node's mean divergence from its peers, or NaN if it is unknown.
-func meanDistance(s *adminpb.Snapshot) float64 {
+// meanDivergence returns the node's mean divergence from its peers, or NaN if it is unknown.
+func meanDivergence(s *adminpb.Snapshot) float64 {
 	if sig := s.GetSelf().GetSignature(); sig != nil {
 		return orNaN(sig.MeanDistance)
 	}

@@ -43,7 +43,7 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 	// The middle row holds the staleness and, if there are data, the divergence chart.
 	middleHeight := min(9, max(3, a.h-y-4))
 	if s.snap.hasData {
-		drawChart(panel(a.at(leftWidth, y, a.w-leftWidth, middleHeight), true, "Data divergence", spanWords(s)), s, p, distances)
+		drawChart(panel(a.at(leftWidth, y, a.w-leftWidth, middleHeight), true, "Data divergence", spanWords(s)), s, p, divergences)
 	} else {
 		leftWidth = a.w
 	}
@@ -147,8 +147,8 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 func drawChart(a area, s *scene, p *adminpb.Peer, m metric) {
 	samples := s.past.window(p.GetId(), m, s.slot(), spans[s.ui.chartZoom])
 	format, current := latency, latencyOf(p)
-	if m == distances {
-		format, current = distance, s.snap.currentDistance(p)
+	if m == divergences {
+		format, current = divergenceText, s.snap.currentDivergence(p)
 	}
 	lo, hi := bounds(samples)
 	x := a.put(0, 0, plain, "now ")

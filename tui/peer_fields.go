@@ -47,7 +47,7 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 
 	signature := fmt.Sprint("sequence ", p.GetSequence())
 	if s.snap.hasData && !s.snap.byHash {
-		signature += ", data divergence " + distance(s.snap.currentDistance(p))
+		signature += ", data divergence " + divergenceText(s.snap.currentDivergence(p))
 	}
 	text("signature", signature)
 

@@ -198,7 +198,7 @@ func (h *history) upTo(slot int64, peers []*adminpb.Peer) *adminpb.History {
 			return samples
 		}
 		out.Peers = append(out.Peers, &adminpb.Series{
-			Id: p.GetId(), LatencyMs: samplesOf(latencies), AgeMs: samplesOf(ages), Distance: samplesOf(distances),
+			Id: p.GetId(), LatencyMs: samplesOf(latencies), AgeMs: samplesOf(ages), Distance: samplesOf(divergences),
 		})
 	}
 	return out

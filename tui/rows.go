@@ -18,7 +18,7 @@ const (
 	byLatency
 	byPlace
 	byGroup
-	byDistance
+	byDivergence
 	byExpiry
 	byName
 	sortKeys
@@ -39,14 +39,14 @@ var sorts = [sortKeys]struct {
 	column columnKind
 	rank   func(p *adminpb.Peer) row
 }{
-	byWorst:    {"worst first", stateColumn, worstFirstRank},
-	byAge:      {"age", ageColumn, func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} }},
-	byLatency:  {"rtt", latencyColumn, func(p *adminpb.Peer) row { return row{key: latencyOf(p)} }},
-	byPlace:    {"order", placeColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} }},
-	byGroup:    {"group", groupColumn, func(p *adminpb.Peer) row { return row{key: letterOf(p.GetGroup())} }},
-	byDistance: {"divergence", distanceColumn, func(p *adminpb.Peer) row { return row{key: distanceOf(p)} }},
-	byExpiry:   {"certificate", expiryColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} }},
-	byName:     {"name", nameColumn, func(*adminpb.Peer) row { return row{} }},
+	byWorst:      {"worst first", stateColumn, worstFirstRank},
+	byAge:        {"age", ageColumn, func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} }},
+	byLatency:    {"rtt", latencyColumn, func(p *adminpb.Peer) row { return row{key: latencyOf(p)} }},
+	byPlace:      {"order", placeColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} }},
+	byGroup:      {"group", groupColumn, func(p *adminpb.Peer) row { return row{key: letterOf(p.GetGroup())} }},
+	byDivergence: {"divergence", divergenceColumn, func(p *adminpb.Peer) row { return row{key: divergenceOf(p)} }},
+	byExpiry:     {"certificate", expiryColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} }},
+	byName:       {"name", nameColumn, func(*adminpb.Peer) row { return row{} }},
 }
 
 // worstFirstRank ranks failing peers first, and then all others. It leaves rankAlive free for the healthy peers

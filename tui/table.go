@@ -26,7 +26,7 @@ const (
 	p99Column
 	ageColumn
 	barColumn
-	distanceColumn
+	divergenceColumn
 	expiryColumn
 	epochColumn
 	modeColumn
@@ -49,7 +49,7 @@ type column struct {
 // priority is the order in which columns get space when they do not all fit.
 var priority = []columnKind{
 	stateColumn, nameColumn, ageColumn, barColumn, releaseColumn, heartbeatColumn, latencyColumn, groupColumn, rolesColumn, placeColumn,
-	p99Column, medianColumn, witnessColumn, modeColumn, epochColumn, depthColumn, addressColumn, distanceColumn, tagsColumn, expiryColumn,
+	p99Column, medianColumn, witnessColumn, modeColumn, epochColumn, depthColumn, addressColumn, divergenceColumn, tagsColumn, expiryColumn,
 }
 
 // hiddenByDefault marks the columns that the user must enable with c.
@@ -93,8 +93,8 @@ var columns = [columnKinds]column{
 	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
-	barColumn:      {title: "THRESHOLD", help: "age against the threshold, or why it is dead", left: true},
-	distanceColumn: {title: "DATA", help: "how the peer's data compare with this node's", width: 7, left: true, cell: dataCell},
+	barColumn:        {title: "THRESHOLD", help: "age against the threshold, or why it is dead", left: true},
+	divergenceColumn: {title: "DATA", help: "how the peer's data compare with this node's", width: 7, left: true, cell: dataCell},
 	expiryColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := expiryOf("", p.GetLeaf(), s.snap.GetTimeMs())
 		st := end.style
@@ -186,7 +186,7 @@ func minWidths(s *scene, rows []*adminpb.Peer, w int) (widths [columnKinds]int) 
 	widths[nameColumn] = min(widths[nameColumn], max(8, w/7))
 	widths[barColumn] = minBar
 	if !s.snap.byHash {
-		widths[distanceColumn] = len("DIVERGED")
+		widths[divergenceColumn] = len("DIVERGED")
 	}
 	if w < 70 {
 		widths[stateColumn] = 6
@@ -199,7 +199,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	widths := minWidths(s, rows, w)
 	shown := [columnKinds]bool{}
 	unused := map[columnKind]bool{
-		releaseColumn: !s.snap.mixedReleases, rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
+		releaseColumn: !s.snap.mixedReleases, rolesColumn: !s.snap.hasRoles, divergenceColumn: !s.snap.hasData,
 		tagsColumn: !slices.ContainsFunc(s.snap.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetTags()) > 0 }),
 	}
 

@@ -71,8 +71,8 @@ func millis(ms int64) time.Duration {
 
 const maxMillis = int64(math.MaxInt64 / time.Millisecond)
 
-// distance formats the divergence of two data signatures.
-func distance(d float64) string {
+// divergenceText formats the divergence of two data signatures.
+func divergenceText(d float64) string {
 	if math.IsNaN(d) || d < 0 {
 		return "-"
 	}

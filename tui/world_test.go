@@ -32,14 +32,14 @@ type world struct {
 }
 
 type member struct {
-	name, mode                 string
-	ms                         float64 // RTT from the watching node
-	state, reason              string
-	since                      time.Time // when its heartbeat stopped; zero while it runs
-	unreachable                bool
-	factor                     float64 // its divergence as a multiple of the mean
-	certExpiry                 time.Time
-	latencies, ages, distances []float32 // one sample per second
+	name, mode                   string
+	ms                           float64 // RTT from the watching node
+	state, reason                string
+	since                        time.Time // when its heartbeat stopped; zero while it runs
+	unreachable                  bool
+	factor                       float64 // its divergence as a multiple of the mean
+	certExpiry                   time.Time
+	latencies, ages, divergences []float32 // one sample per second
 }
 
 // worldEnd is when all synthetic recordings end.
@@ -97,7 +97,7 @@ func (w *world) run(until time.Time) {
 			}
 			m.latencies = append(m.latencies, float32(latency))
 			m.ages = append(m.ages, float32(math.Round(age)))
-			m.distances = append(m.distances, float32(w.mean*m.factor*(0.95+w.rand.Float64()/10)))
+			m.divergences = append(m.divergences, float32(w.mean*m.factor*(0.95+w.rand.Float64()/10)))
 		}
 	}
 	w.now = until
@@ -201,7 +201,7 @@ func (w *world) snapshot(withHistory bool) *adminpb.Snapshot {
 
 func (w *world) peer(m *member, groups []*adminpb.Group, order []*adminpb.Place) *adminpb.Peer {
 	id := idOf(m.name)
-	d := float64(last(m.distances))
+	d := float64(last(m.divergences))
 	p := &adminpb.Peer{
 		Id: id, Name: m.name, Mode: m.mode, State: m.stateOf(), Reason: m.reason, Unreachable: m.unreachable, AgeMs: int64(last(m.ages)),
 		LimitMs: limitMs, Sequence: 4800, Active: true, Trusted: m.stateOf() == "alive", OwnMs: 510, Depth: 2, Distance: &d,
@@ -239,7 +239,7 @@ func (w *world) history() *adminpb.History {
 		h.MeanDistance = append(h.MeanDistance, float32(v))
 	}
 	for _, m := range w.nodes {
-		h.Peers = append(h.Peers, &adminpb.Series{Id: idOf(m.name), LatencyMs: tail(m.latencies), AgeMs: tail(m.ages), Distance: tail(m.distances)})
+		h.Peers = append(h.Peers, &adminpb.Series{Id: idOf(m.name), LatencyMs: tail(m.latencies), AgeMs: tail(m.ages), Distance: tail(m.divergences)})
 	}
 	return h
 }

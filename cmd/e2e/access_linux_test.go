@@ -178,9 +178,9 @@ func (n *accessNetwork) embed(s *site, list node.AllowList) *node.Node {
 	}
 	if s == n.peer {
 		cfg.Routes, cfg.Forwards = n.rules("peer", "guarded", list)
-		cfg.Routes = append(cfg.Routes, config.Passage{Service: "peer.Unlisted", Address: n.grpc, Allow: list},
-			config.Passage{Service: "unforwarded", Protocol: config.ProtocolTCP, Address: n.tcp, Allow: list})
-		cfg.Forwards = append(cfg.Forwards, config.Passage{Service: "guarded.Unlisted", Address: "127.0.0.1:0", Allow: list})
+		cfg.Routes = append(cfg.Routes, config.Rule{Service: "peer.Unlisted", Address: n.grpc, Allow: list},
+			config.Rule{Service: "unforwarded", Protocol: config.ProtocolTCP, Address: n.tcp, Allow: list})
+		cfg.Forwards = append(cfg.Forwards, config.Rule{Service: "guarded.Unlisted", Address: "127.0.0.1:0", Allow: list})
 	}
 
 	embedded := valueOf(node.Start(n.t.Context(), s.dir, cfg, node.Options{
@@ -193,8 +193,8 @@ func (n *accessNetwork) embed(s *site, list node.AllowList) *node.Node {
 }
 
 // rules returns a route of each kind with the name own, and the forwards to those with the name other.
-func (n *accessNetwork) rules(own, other string, list node.AllowList) (routes, forwards []config.Passage) {
-	for _, rule := range []config.Passage{
+func (n *accessNetwork) rules(own, other string, list node.AllowList) (routes, forwards []config.Rule) {
+	for _, rule := range []config.Rule{
 		{Service: ".Calls", Address: n.grpc},
 		{Service: ".Whole", Address: n.grpc, Balance: config.BalanceConnection},
 		{Service: "-app", Address: n.grpc, Protocol: config.ProtocolGRPCApp},
@@ -208,7 +208,7 @@ func (n *accessNetwork) rules(own, other string, list node.AllowList) (routes, f
 		routes = append(routes, route)
 		forwards = append(forwards, forward)
 	}
-	proxy := config.Passage{Service: "*", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Allow: list}
+	proxy := config.Rule{Service: "*", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Allow: list}
 	return routes, append(forwards, proxy)
 }
 

@@ -140,7 +140,7 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 }
 
 // separatesFarReplicas reports whether every replica is in a latency group, and no group mixes near and far.
-func separatesFarReplicas(p api.Picture) bool {
+func separatesFarReplicas(p api.Snapshot) bool {
 	isFar := map[string]bool{}
 	for _, peer := range p.Peers {
 		far := peer.Tags["equal"] == "" // the scene "equal" uses every near replica and no far one

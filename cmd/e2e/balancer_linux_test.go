@@ -57,7 +57,7 @@ func clearAddressCache(t *testing.T, dir string) {
 	t.Helper()
 	d, err := store.Open(dir)
 	if err == nil {
-		err = d.Save(store.Changes{ReserveChanged: true})
+		err = d.Save(store.Changes{AddressCacheChanged: true})
 	}
 	if err == nil {
 		err = d.Close()
@@ -112,14 +112,14 @@ func checkBehindBalancer(t *testing.T, s *site, seedAddress, balancerIP string) 
 	if advertised := p.Self.Status.Advertised; len(advertised) != 1 || strings.HasPrefix(advertised[0], balancerIP+":") {
 		t.Errorf("%s advertises %v, want only its own address", s.name, advertised)
 	}
-	var seen []api.ServiceView
+	var seen []api.SeedView
 	s.ask(func(ctx context.Context, c *api.Client) error {
 		for { // the latest connection to the seed may not have succeeded yet
-			list, err := c.Services(ctx)
+			list, err := c.Seeds(ctx)
 			if err != nil {
 				return fmt.Errorf("services %+v: %w", seen, err)
 			}
-			if slices.ContainsFunc(list, func(v api.ServiceView) bool {
+			if slices.ContainsFunc(list, func(v api.SeedView) bool {
 				return v.Address == seedAddress && v.Visits > 0 && v.Error == ""
 			}) {
 				return nil

@@ -243,7 +243,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 	a.run("broadcast", "job", "blocks")
 	a.run("broadcast", "job", "queued")
 	pollUntil(t, clitest.Timeout, func() (err error) {
-		for _, name := range []string{store.SeedsFile, store.RevocationsFile, store.HandlerMembersFile, store.HandlerQueueFile} {
+		for _, name := range []string{store.SeedsFile, store.CertRevocationsFile, store.HandlerMembersFile, store.HandlerQueueFile} {
 			_, missing := os.Stat(filepath.Join(a.dir, name))
 			err = errors.Join(err, missing)
 		}
@@ -288,7 +288,7 @@ func (s *site) facts() string {
 	s.t.Helper()
 	p := s.snapshot()
 	evicted, _ := s.command("g2g", "peers", "--evicted", "-o", "name", "--dir", s.dir).Output() // fails without a peer to compare with
-	revocations, err := os.ReadFile(filepath.Join(s.dir, store.RevocationsFile))
+	revocations, err := os.ReadFile(filepath.Join(s.dir, store.CertRevocationsFile))
 	return fmt.Sprintf("node %s of %s\nheartbeats: %t\nevicted: %d\nrevocations: %d bytes, %v\n%s\n%s",
 		p.Self.ID, p.Self.Network, p.Self.Status.Signature.Sequence > 0, len(strings.Fields(string(evicted))), len(revocations), err,
 		regexp.MustCompile(`"count": \d+`).FindString(s.run("data", "stat", "-o", "json")),

@@ -95,7 +95,7 @@ func (f *regionNetwork) mismatch() string {
 
 // groupMismatch describes how the groups in p, the snapshot of the site with the given index, differ from the expected ones.
 // It returns "" if they match.
-func (f *regionNetwork) groupMismatch(index int, p api.Picture) string {
+func (f *regionNetwork) groupMismatch(index int, p api.Snapshot) string {
 	var got []string
 	for _, g := range p.Groups {
 		var names []string
@@ -112,7 +112,7 @@ func (f *regionNetwork) groupMismatch(index int, p api.Picture) string {
 }
 
 // measured describes a node's RTT estimate for each peer, with the median and the 99th percentile.
-func measured(p api.Picture) string {
+func measured(p api.Snapshot) string {
 	var texts []string
 	for _, peer := range p.Peers {
 		if peer.LatencyMS != nil && peer.MedianMS != nil && peer.P99MS != nil {

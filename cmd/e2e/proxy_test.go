@@ -88,7 +88,7 @@ var errProvidersFound = errors.New("known")
 func (s *site) awaitProviders(service string, peers int) {
 	s.t.Helper()
 	s.ask(func(ctx context.Context, c *api.Client) error {
-		err := c.Watch(ctx, func(p api.Picture) error {
+		err := c.Watch(ctx, func(p api.Snapshot) error {
 			if len(p.Serving(service)) == peers {
 				return errProvidersFound
 			}

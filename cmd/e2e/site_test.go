@@ -181,13 +181,13 @@ func (s *site) ask(f func(context.Context, *api.Client) error) {
 }
 
 // snapshot returns the running node's current state. It retries, because a busy machine can make the request time out.
-func (s *site) snapshot() (p api.Picture) {
+func (s *site) snapshot() (p api.Snapshot) {
 	s.t.Helper()
 	limit := time.Now().Add(clitest.Timeout)
 	s.ask(func(ctx context.Context, c *api.Client) error {
 		for {
 			var err error
-			if p, err = c.Picture(ctx); err == nil || time.Now().After(limit) {
+			if p, err = c.Snapshot(ctx); err == nil || time.Now().After(limit) {
 				return err
 			}
 		}

@@ -155,7 +155,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 // On a terminal, evict asks for the peer's name. A wrong name or Ctrl-C changes nothing.
 func TestEvictAsksForTheName(t *testing.T) {
 	parallel(t)
-	fakeNode := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	fakeNode := clitest.ServeEvictor(t, &adminpb.EvictResponse{})
 	for _, c := range []struct {
 		typed, then string
 		code, calls int
@@ -205,7 +205,7 @@ func TestInitHidesTokensBesideAPipedKey(t *testing.T) {
 // On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
 	parallel(t)
-	fakeNode := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
+	fakeNode := clitest.ServeEvictor(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
 	// The index is the expected number of changes: none after Enter, and one after "y".
 	for wantChanges, typed := range []string{"\n", "y\n"} {
 		term := ptytest.Open(t, 120, 36)

@@ -105,7 +105,7 @@ func TestCommandsNameAnAbsentNode(t *testing.T) {
 			}
 			t.Parallel()
 
-			key, _ := clitest.ServeRuler(t, nil).FounderKey(t)
+			key, _ := clitest.ServeEvictor(t, nil).FounderKey(t)
 			var commands sync.WaitGroup
 			for _, line := range append([]string{"leave", "config check"}, nodeCommands...) {
 				line = strings.Replace(line, "wait --for", "wait --timeout 1s --for", 1)
@@ -178,7 +178,7 @@ func TestOnlySafeCallsAreRepeated(t *testing.T) {
 		{"events", cli.ExitDone, 2},
 		{"cert rotate", cli.ExitUnreachable, 1},
 	} {
-		node := &restartingNode{FakeNode: &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
+		node := &restartingNode{FakeNode: &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}}}
 		clitest.ServeAdmin(t, node.FakeNode, node)
 		commands.Go(func() {
 			got := run(t, "", []string{"G2G_DIR=" + node.Dir}, strings.Fields(c.line)...)

@@ -74,7 +74,7 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 		{name: "unreachable", check: &check{Cause: "unreachable", ProviderId: other}, connect: true, want: "g2g why " + other},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := ownPorts(t, clitest.FakePicture())
+			s := ownPorts(t, clitest.FakeSnapshot())
 			s.Self.Diagnosed = true
 			if c.state != "" {
 				s.Peers[0].State = c.state
@@ -122,7 +122,7 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 // A new forward can take the provider away from the reflection on its port, so forward add tests that too.
 func TestForwardAddWarnsOfASplitPort(t *testing.T) {
 	const address, reflection = "127.0.0.1:0", "grpc.reflection.v1.ServerReflection"
-	s := ownPorts(t, clitest.FakePicture())
+	s := ownPorts(t, clitest.FakeSnapshot())
 	s.Self.Forwards = []*adminpb.ProxyRule{
 		{Service: reflection, Address: address, Checks: []*adminpb.PathCheck{{Cause: "no_provider", Reason: "split_port"}}},
 		{Service: "bank.Api", Address: address, Providers: 1},
@@ -163,7 +163,7 @@ func TestNodeReportsWhyABackendFails(t *testing.T) {
 	want := map[string]reason.Code{"http": reason.NotGRPC, "ssh": reason.NotGRPC, "closes": reason.NotGRPC, "unready": reason.NotServing}
 	n := nodetest.Start(t, 1, func(_ int, cfg *node.Config, opt *node.Options) {
 		opt.NoAdmin = false
-		cfg.Routes = []config.Passage{
+		cfg.Routes = []config.Rule{
 			{Service: "http", Address: greeter("HTTP/1.1 400 Bad Request\r\n\r\n")}, {Service: "ssh", Address: greeter("SSH-2.0-OpenSSH_9.2\r\n")},
 			{Service: "closes", Address: greeter("")}, {Service: "unready", Address: unready.Addr().String()},
 		}
@@ -193,7 +193,7 @@ func TestNodeReportsWhyABackendFails(t *testing.T) {
 }
 
 func TestDoctorTakesTheCauseOfIsolationFromTheFinding(t *testing.T) {
-	s := ownPorts(t, clitest.FakePicture())
+	s := ownPorts(t, clitest.FakeSnapshot())
 	s.Self.Diagnosed = true
 	s.Self.Findings = []*adminpb.Finding{{Kind: "isolated", LastError: new("no link"), Advice: "plug it in; then wait"}}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{{Kind: "isolated", Detail: "a: b; c"}}})

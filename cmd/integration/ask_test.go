@@ -21,10 +21,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// g2g peers filters and sorts the peers of FakePicture: node-b is alive, node-c is dead and has the oldest heartbeat,
+// g2g peers filters and sorts the peers of FakeSnapshot: node-b is alive, node-c is dead and has the oldest heartbeat,
 // and node-d is late and unreachable.
 func TestPeersFromANode(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	for _, c := range []struct {
 		args []string
 		code int
@@ -54,9 +54,9 @@ func TestPeersFromANode(t *testing.T) {
 // The node sends three snapshots, of which the second differs from the first only in a heartbeat age. JSON output has
 // all three. The output for people skips the second.
 func TestPeersWatchPrintsEverySnapshot(t *testing.T) {
-	onePeer := clitest.FakePicture()
+	onePeer := clitest.FakeSnapshot()
 	onePeer.Peers = onePeer.Peers[:1]
-	remeasured := clitest.FakePicture() // differs only in a measurement
+	remeasured := clitest.FakeSnapshot() // differs only in a measurement
 	remeasured.Peers[0].AgeMs += 100
 	for format, want := range map[string]string{
 		cli.AsName:  "node-b\nnode-c\nnode-d\n\nnode-b\n\n",
@@ -64,7 +64,7 @@ func TestPeersWatchPrintsEverySnapshot(t *testing.T) {
 		cli.AsTable: "",
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), remeasured, onePeer}})
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot(), remeasured, onePeer}})
 		f.Ended = func() {
 			if f.Shows == nil { // the command has reconnected
 				cancel(cli.ErrInterrupted)
@@ -113,7 +113,7 @@ func TestEventsFollowARestart(t *testing.T) {
 // An interrupt is the normal way to end a stream, so it prints no error. For g2g wait it is a failure, which is
 // reported.
 func TestInterruptedStreamsPrintNoError(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(cli.ErrInterrupted)
 	for _, words := range []string{"peers --watch", "events --follow"} {
@@ -228,11 +228,11 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// The node sends a snapshot from before it has joined, and then FakePicture, which has one live and one dead peer.
+// The node sends a snapshot from before it has joined, and then FakeSnapshot, which has one live and one dead peer.
 func TestWaitAgainstANode(t *testing.T) {
-	unjoined := clitest.FakePicture()
+	unjoined := clitest.FakeSnapshot()
 	unjoined.Self.Network = ""
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{unjoined, clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{unjoined, clitest.FakeSnapshot()}})
 	got := run(t, "", nil, "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==1", "--timeout", "20s")
 	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
 		t.Errorf("conditions that are met: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
@@ -241,7 +241,7 @@ func TestWaitAgainstANode(t *testing.T) {
 	// After a timeout, the error has a line for each condition, with the observed value.
 	got, limit := runUntilTimeout(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
 	want := `g2g: error: wait: timed out after ` + limit.String() + ` (2 of 3 conditions not met)
-  joined            yes  observed: in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
+  joined            yes  observed: in network ` + clitest.FakeSnapshot().GetSelf().GetNetwork() + `
   alive==3          no   observed: 1; details: node-c dead (silent), node-d late, unreachable
   peer:node-x=dead  no   observed: no peer matches "node-x"
 g2g: hint: run g2g peers and g2g events to inspect the network
@@ -277,7 +277,7 @@ func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 	if got.code != cli.ExitTimeout || !strings.Contains(got.err, "  joined  no   observed: node unreachable: no node is running in "+dir) {
 		t.Errorf("no node: exit %d (want %d), stderr %s", got.code, cli.ExitTimeout, got.err)
 	}
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	// The command waits on a path that does not exist yet. Linking it to the fake starts the node there.
 	later := filepath.Join(testenv.ShortTempDir(t), "later")
 	done := make(chan call)
@@ -300,7 +300,7 @@ func TestWaitRejectsInvalidFlags(t *testing.T) {
 
 // g2g cert show takes a name or an ID prefix. Without an argument, it shows the local node, node-a.
 func TestCertShowResolvesThePeer(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	for arg, want := range map[string]string{"": "node-a", "node-a": "node-a", "node-b": "node-b", clitest.FakeID(3)[:12]: "node-c"} {
 		args := []string{"cert", "show", "--dir", f.Dir, "-o", "name"}
 		if arg != "" {
@@ -318,7 +318,7 @@ func TestCertShowResolvesThePeer(t *testing.T) {
 // Completion offers the peers, tokens and seed addresses of the running node. Cobra ends its output with a directive for
 // the shell: ":4" turns off file names, and ":6" also turns off the trailing space.
 func TestCompletionUsesTheRunningNode(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Shared: clitest.FakeServices()})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}, Shared: clitest.FakeSeeds()})
 	// The shell's completion script filters candidates by the typed prefix, so this test sees all of them. An underscore stands
 	// for an empty word.
 	for line, want := range map[string]string{

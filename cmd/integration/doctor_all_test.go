@@ -120,7 +120,7 @@ func TestReleasesAppearIfTheyDiffer(t *testing.T) {
 		{"v0.8.0", "v0.8.1", true},
 		{"v0.8.0", "", true},
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Self.Release = c.own
 		for _, p := range s.Peers {
 			p.Release = c.peers

@@ -24,7 +24,7 @@ func TestDoctorTestsTCPBackends(t *testing.T) {
 	const checked, unchecked = "127.0.0.1:1", "127.0.0.1:2"
 	var up atomic.Bool
 	n := nodetest.Start(t, 1, func(_ int, cfg *node.Config, opt *node.Options) {
-		cfg.Routes = []config.Passage{
+		cfg.Routes = []config.Rule{
 			{Service: "db", Protocol: config.ProtocolTCP, Address: checked, Allow: node.Allow("*")},
 			{Service: "transfer", Protocol: config.ProtocolTCP, Address: unchecked, Allow: node.Allow("*"), NoHealthCheck: true},
 		}

@@ -193,13 +193,13 @@ func closedPort(t *testing.T) string {
 // Doctor checks a running node's addresses, peers, seed addresses, events and rules, and compares its settings with
 // g2g.toml.
 func TestDoctorOfARunningNode(t *testing.T) {
-	p := ownPorts(t, clitest.FakePicture())
+	p := ownPorts(t, clitest.FakeSnapshot())
 	p.Self.Version = cli.BuildVersion().Version
 	// Only the first observed address deserves a warning. The second is advertised, and the third is loopback.
 	p.Self.Observed = []string{"198.51.100.7", "192.0.2.1", "127.0.0.1"}
 	f := clitest.ServeFake(t, &clitest.FakeNode{
 		// trips(0) is one ping without an answer.
-		Shows: []*adminpb.Snapshot{p}, Shared: clitest.FakeServices(), Trips: trips(0),
+		Shows: []*adminpb.Snapshot{p}, Shared: clitest.FakeSeeds(), Trips: trips(0),
 		EventLog: []*adminpb.Event{
 			{Kind: "clone", Severity: "error", Detail: "another node uses this node's identity"},
 			{Kind: "refused", Severity: "warning", Name: "node-x", Detail: "token aa: used up"},
@@ -258,7 +258,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 // Doctor does not claim that settings it cannot query are in effect, and does not suggest a restart for a value that the
 // embedding program overrides.
 func TestDoctorOfSettings(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{ownPorts(t, clitest.FakePicture())}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{ownPorts(t, clitest.FakeSnapshot())}})
 	// configFindings writes g2g.toml, dates it age ago, and returns doctor's config findings. The fake node started 65
 	// seconds ago.
 	configFindings := func(text string, age time.Duration) string {
@@ -297,17 +297,17 @@ func TestDoctorOfSettings(t *testing.T) {
 // Having no live peer is fine for a node that knows none, deserves a warning if its only peer has left, and is a problem
 // if the node is isolated.
 func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
-	alone := ownPorts(t, clitest.FakePicture())
+	alone := ownPorts(t, clitest.FakeSnapshot())
 	alone.Peers = nil
-	isolated := ownPorts(t, clitest.FakePicture())
+	isolated := ownPorts(t, clitest.FakeSnapshot())
 	isolated.Peers, isolated.Self.Isolated = nil, true
 	isolated.Self.Findings = health.Diagnose(isolated, health.Local{})
 	isolated.Self.Findings[0].LastError = new("the link is down")
 	isolated.Self.Diagnosed = true
-	lastRunning := ownPorts(t, clitest.FakePicture())
+	lastRunning := ownPorts(t, clitest.FakeSnapshot())
 	lastRunning.Peers, lastRunning.Self.Isolated = lastRunning.Peers[:1], true
 	lastRunning.Peers[0].State = api.StateLeft
-	onlyDeadPeer := ownPorts(t, clitest.FakePicture())
+	onlyDeadPeer := ownPorts(t, clitest.FakeSnapshot())
 	onlyDeadPeer.Peers = onlyDeadPeer.Peers[1:2] // only node-c, which is dead
 	for want, s := range map[string]*adminpb.Snapshot{
 		"ok peers the node has no known peers":                                                       alone,
@@ -324,7 +324,7 @@ func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
 
 // A stalled peer still responds, so the hint must not ask whether it is running.
 func TestDoctorOfAStalledPeer(t *testing.T) {
-	s := ownPorts(t, clitest.FakePicture())
+	s := ownPorts(t, clitest.FakeSnapshot())
 	s.Peers[1].Reason = "stalled"
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 	if got := run(t, "", nil, "doctor", "--dir", f.Dir); !strings.Contains(got.out, "the peer responds but is not producing heartbeats") {

@@ -80,7 +80,7 @@ func (n *drainNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Re
 }
 
 func (n *drainNode) Show(context.Context, *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Offers = []*adminpb.Offer{{Service: "db"}, {Service: "in.Process"}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "grpc", Health: health.Healthy}}
 	if !n.reloaded.Load() {

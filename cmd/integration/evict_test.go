@@ -21,7 +21,7 @@ import (
 // Each case gives the arguments of g2g evict and the node's reply, and then the message that the command must print and
 // the request that it must send. FakeID(2) is node-b, and FakeID(3) is node-c.
 func TestEvict(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
+	f := clitest.ServeEvictor(t, nil)
 	descendants := []string{"node-d", "node-e"}
 	for _, c := range []struct {
 		args    []string
@@ -70,7 +70,7 @@ func TestEvict(t *testing.T) {
 // --yes takes no value, and a word that follows it never replaces or changes the target. Each line maps to its usage
 // error, or to "" if it evicts. TOKEN is a token ID, PREFIX a prefix of node-c's ID, and EMPTY an empty argument.
 func TestEvictYes(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
+	f := clitest.ServeEvictor(t, nil)
 	f.Answer = &adminpb.EvictResponse{Name: "node-c"}
 	const surplus, invalid = "pass --yes without a value", `for "--yes" flag`
 	for line, refusal := range map[string]string{
@@ -118,7 +118,7 @@ func TestEvictYes(t *testing.T) {
 
 // g2g evict sends no eviction if its arguments are invalid, unconfirmed or ambiguous, and reports a refusal by the node.
 func TestEvictRefuses(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
+	f := clitest.ServeEvictor(t, nil)
 	for line, want := range map[string]call{
 		"":                         {cli.ExitUsage, "", "specify either PEER or --token"},
 		"node-c --yes --reinstate": {cli.ExitUsage, "", "require --keep-others"},
@@ -156,7 +156,7 @@ func TestEvictRefuses(t *testing.T) {
 // g2g vouch resolves a name, even of a peer that only a revocation record lists (node-h), and accepts any full ID, even
 // an unknown one (FakeID(7)). It refuses a name that no peer has (node-x) or that two have (node-b).
 func TestVouch(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{})
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateEvicted})
 	for name, id := range map[string]string{clitest.FakeID(5): clitest.FakeID(5), "node-h": clitest.FakeID(8), "node-d": clitest.FakeID(4), clitest.FakeID(7): clitest.FakeID(7)} {
 		f.Vouches = nil
@@ -175,16 +175,16 @@ func TestVouch(t *testing.T) {
 
 // The command signs only the record that the user asked for, whatever payload the node sends.
 func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Name: "node-c"})
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{Name: "node-c"})
 	file, key := f.FounderKey(t)
 	// Payloads that the node can ask the key to sign. ID 3 is node-c, and ID 4 is node-d.
-	evictsC := pki.Ruling{Node: pki.ID{3}, Out: true, Version: 1}
-	evictsToken := pki.Ruling{Token: pki.TokenID{7: 0xaa}, Out: true, Version: 1}
-	evictsD := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1}
-	evictsDKeepingOthers := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
+	evictsC := pki.Revocation{Node: pki.ID{3}, Out: true, Version: 1}
+	evictsToken := pki.Revocation{Token: pki.TokenID{7: 0xaa}, Out: true, Version: 1}
+	evictsD := pki.Revocation{Node: pki.ID{4}, Out: true, Version: 1}
+	evictsDKeepingOthers := pki.Revocation{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
 	for _, c := range []struct {
 		line    string
-		payload pki.Ruling
+		payload pki.Revocation
 		signs   bool
 	}{
 		{"evict node-c --yes", evictsC, true},
@@ -193,10 +193,10 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 		{"evict --token 00000000000000aa --yes", evictsToken, true},
 		{"evict --token 00000000000000aa --yes", evictsC, false},
 		{"token revoke 00000000000000aa", evictsToken, true},
-		{"vouch node-c", pki.Ruling{Node: pki.ID{3}, Version: 1}, true},
+		{"vouch node-c", pki.Revocation{Node: pki.ID{3}, Version: 1}, true},
 		{"vouch node-c", evictsDKeepingOthers, true},
 		{"vouch node-c", evictsD, false},
-		{"vouch node-c", pki.Ruling{Node: pki.ID{4}, Version: 1}, false},
+		{"vouch node-c", pki.Revocation{Node: pki.ID{4}, Version: 1}, false},
 		{"evict node-d --yes --keep-others", evictsDKeepingOthers, true},
 		{"evict node-d --yes", evictsDKeepingOthers, false},
 	} {
@@ -224,7 +224,7 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := pki.OpenRuling(e, pki.NetworkID{9}); err != nil || e.Key != key.Key() || !bytes.Equal(e.Payload, c.payload.Payload()) {
+		if _, err := pki.OpenRevocation(e, pki.NetworkID{9}); err != nil || e.Key != key.Key() || !bytes.Equal(e.Payload, c.payload.Payload()) {
 			t.Errorf("%s: the record is not the payload signed by the founder key: %v", c.line, err)
 		}
 	}
@@ -233,12 +233,12 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 // When a node is evicted with --keep-others, the founder key signs additional records only to replace those that this
 // node had signed. Here node-d, which is ID 4, has evicted node 6. Node 8 was evicted by node-a, and node 2 by no one.
 func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{})
 	file, _ := f.FounderKey(t)
-	f.RulingList = append(f.RulingList, &adminpb.Ruling{Peer: clitest.FakeID(6), By: clitest.FakeID(4), Out: true})
-	f.Payload = pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
+	f.RevocationList = append(f.RevocationList, &adminpb.Ruling{Peer: clitest.FakeID(6), By: clitest.FakeID(4), Out: true})
+	f.Payload = pki.Revocation{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
 	for node, want := range map[byte]int{6: cli.ExitDone, 8: cli.ExitFailed, 2: cli.ExitFailed} {
-		f.More, f.Evicts = []pki.Ruling{{Node: pki.ID{node}, Out: true, Version: 1}}, nil
+		f.More, f.Evicts = []pki.Revocation{{Node: pki.ID{node}, Out: true, Version: 1}}, nil
 		got := run(t, "", nil, "evict", "node-d", "--yes", "--keep-others", "--dir", f.Dir, "--founder-key", file)
 		if signed := len(f.Evicts[len(f.Evicts)-1].GetMoreSealed()) == 1; got.code != want || signed != (want == cli.ExitDone) {
 			t.Errorf("a record about node %d: got %+v, want exit %d", node, got, want)
@@ -248,7 +248,7 @@ func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 
 // A dry run lists the affected members and changes nothing.
 func TestDryRun(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{
 		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 3,
 	})
 	for _, line := range []string{"evict node-c", "vouch node-c", "evict --token 00000000000000aa"} {
@@ -262,12 +262,12 @@ func TestDryRun(t *testing.T) {
 
 // Evicting node-c causes a warning about node-b only if node-c is its only relay.
 func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{
 		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 1,
 	})
 	evicted, other := &adminpb.Relay{Id: clitest.FakeID(3)}, &adminpb.Relay{Id: clitest.FakeID(7)}
 	for _, relays := range [][]*adminpb.Relay{nil, {evicted}, {evicted, other}} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Peers[0].Relays = relays
 		f.Shows = []*adminpb.Snapshot{s}
 		got := run(t, "", nil, "evict", "node-c", "--dry-run", "--dir", f.Dir)
@@ -279,7 +279,7 @@ func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
 
 // The preview lists no member, but the eviction keeps one named late. The command reports the difference, even with -q.
 func TestChangesAfterThePreviewAreReported(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
 	f.Previewed = &adminpb.EvictResponse{}
 	got := run(t, "", nil, "evict", "node-c", "--yes", "--keep-others", "-q", "--dir", f.Dir)
 	clitest.WantContains(t, got.err, "the network changed after the preview; also applied: keep late")
@@ -288,7 +288,7 @@ func TestChangesAfterThePreviewAreReported(t *testing.T) {
 // A record that the founder key signs at an evicted node reaches no member, although the command succeeds. The command must warn.
 func TestFounderKeyAtAnEvictedNodeWarns(t *testing.T) {
 	for why, warned := range map[string]bool{"": false, "evicted by node-a": true} {
-		f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+		f := clitest.ServeEvictor(t, &adminpb.EvictResponse{})
 		file, _ := f.FounderKey(t)
 		f.Shows[0].Self.Evicted = why
 		got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir)
@@ -301,7 +301,7 @@ func TestFounderKeyAtAnEvictedNodeWarns(t *testing.T) {
 // With --founder-key, the command issues a standing token itself, and prints it only if the node accepts the signed
 // record that announces it.
 func TestStandingTokenOfTheFounderKey(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	f := clitest.ServeEvictor(t, &adminpb.EvictResponse{})
 	file, key := f.FounderKey(t)
 	got := run(t, "", nil, "nominate", "--standing", "--label", "web", "--founder-key", file, "--dir", f.Dir)
 	token, err := pki.ParseToken(strings.TrimSpace(got.out))
@@ -318,7 +318,7 @@ func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := pki.OpenRuling(e, pki.NetworkID{9}); err != nil || r.Out || r.Token != token.ID() || r.Name != "web" {
+	if r, err := pki.OpenRevocation(e, pki.NetworkID{9}); err != nil || r.Out || r.Token != token.ID() || r.Name != "web" {
 		t.Errorf("got record %+v (%v), want one that announces the token with the label web", r, err)
 	}
 	f.Refuse = status.Error(codes.ResourceExhausted, "the disk is full")
@@ -366,9 +366,9 @@ func TestStandingTokenOfANode(t *testing.T) {
 // g2g peers --evicted lists the evictions that are in effect. It omits void and superseded ones, and warns about a void
 // one, about peers that ignore evictions, and about a list that may be out of date or incomplete.
 func TestPeersEvicted(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
-	f.RulingList[0].Status, f.RulingList[0].Members, f.RulingList[0].MemberCount = "enforced", []string{"x", "y"}, 20
-	f.RulingList = append(f.RulingList,
+	f := clitest.ServeEvictor(t, nil)
+	f.RevocationList[0].Status, f.RevocationList[0].Members, f.RevocationList[0].MemberCount = "enforced", []string{"x", "y"}, 20
+	f.RevocationList = append(f.RevocationList,
 		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
 		&adminpb.Ruling{TokenId: "cc", Name: "jobs", Out: true, Status: "void", WhyVoid: api.SignerEvicted, Members: []string{"pod"}},
 		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
@@ -392,7 +392,7 @@ func TestPeersEvicted(t *testing.T) {
 
 // g2g peers --evicted repeats the warnings of g2g doctor about revocation records, and no others.
 func TestPeersEvictedWarnsOfOverrides(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
+	f := clitest.ServeEvictor(t, nil)
 	f.Warnings = []*adminpb.LimitWarning{
 		{Check: "rulings", Message: "pod has access", Advice: "evict it"},
 		{Check: "roles", Message: "pod has its role again", Advice: "set it"},
@@ -407,7 +407,7 @@ func TestPeersEvictedWarnsOfOverrides(t *testing.T) {
 
 // In the last third of a membership that a standing token granted, doctor warns and cert check fails.
 func TestExpiringMembershipIsReported(t *testing.T) {
-	p := clitest.FakePicture()
+	p := clitest.FakeSnapshot()
 	// At the time of the snapshot, 31 of the membership's 120 days are left.
 	p.Self.MemberFrom, p.Self.MemberUntil = 1_700_000_002-89*86400, 1_700_000_002+31*86400
 	p.Self.Chain = []*adminpb.ChainLink{{Subject: clitest.FakeID(1), TokenId: "00000000000000cc"}}

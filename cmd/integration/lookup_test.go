@@ -18,17 +18,17 @@ import (
 
 // largeNetwork is a node whose view holds only part of the network.
 type largeNetwork struct {
-	clitest.FakeRuler
+	clitest.FakeEvictor
 	outside    []*adminpb.Peer // members that only a lookup finds
 	exhaustive bool            // if false, a member named hung does not answer searches
 	askedAll   bool            // a command has asked the whole network for admissions
 }
 
-// serveLargeNetwork serves a node that has the peers of FakePicture in its view, and finds the given ones only by
+// serveLargeNetwork serves a node that has the peers of FakeSnapshot in its view, and finds the given ones only by
 // searching.
 func serveLargeNetwork(t *testing.T, outside ...*adminpb.Peer) *largeNetwork {
 	f := &largeNetwork{outside: outside, exhaustive: true}
-	f.Shows, f.Answer = []*adminpb.Snapshot{clitest.FakePicture()}, &adminpb.EvictResponse{}
+	f.Shows, f.Answer = []*adminpb.Snapshot{clitest.FakeSnapshot()}, &adminpb.EvictResponse{}
 	f.Shows[0].Self.PartialView = true
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	return f
@@ -50,7 +50,7 @@ func (f *largeNetwork) Find(_ context.Context, r *adminpb.FindRequest) (*adminpb
 
 // CheckService finds no provider.
 func (f *largeNetwork) CheckService(_ context.Context, r *adminpb.FindRequest) (*adminpb.Snapshot, error) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Forwards = []*adminpb.ProxyRule{{Service: r.GetService(), Checks: []*adminpb.PathCheck{{Cause: string(health.CauseNoProvider)}}}}
 	return s, nil
 }
@@ -175,7 +175,7 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 // g2g cert rotate --revoke fails if no peer has seen the new certificate, but still prints the result. Setting Unheard
 // makes the fake's rotation reach no peer.
 func TestRevocationThatReachedNobodyFails(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Unheard: context.DeadlineExceeded})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}, Unheard: context.DeadlineExceeded})
 	got := run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir)
 	if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no peer responded") || !strings.Contains(got.out, "older revoked") {
 		t.Errorf("cert rotate --revoke: exit %d (want %d): %s%s", got.code, cli.ExitUnreachable, got.out, got.err)
@@ -201,7 +201,7 @@ func (*slowSearch) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Rel
 // failure.
 func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
 	f := &slowSearch{}
-	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
+	f.Shows = []*adminpb.Snapshot{clitest.FakeSnapshot()}
 	f.Shows[0].Self.PartialView = true
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--allow", "*", "--listen", "127.0.0.1:0", "--dir", f.Dir)

@@ -22,7 +22,7 @@ func runLine(t *testing.T, dir, line string) call {
 
 // A group without a subcommand behaves exactly like its list subcommand.
 func TestBareGroupsList(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}, Shared: clitest.FakeServices()})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}, Shared: clitest.FakeSeeds()})
 	pairs := map[string]string{}
 	for _, group := range []string{"cert", "forward", "route", "seeds", "tags", "token"} {
 		for _, flags := range []string{" -o name", " -o json", " --json"} {

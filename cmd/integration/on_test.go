@@ -101,7 +101,7 @@ func answerWith(s *adminpb.Snapshot, events ...*adminpb.Event) func(*adminpb.Ins
 
 // troubledMember returns the snapshot of a member for which commands have much advice.
 func troubledMember() *adminpb.Snapshot {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	self := s.Self
 	self.Name, self.Release, self.Pid, self.Diagnosed = "w5", "v0.8.0", 1, true
 	self.Leaf.NotAfter = s.TimeMs/1000 - 1
@@ -209,7 +209,7 @@ func TestOnReportsWhatItCannotDo(t *testing.T) {
 
 // A member that reaches a TCP service through an HTTP proxy's rule for all services has that rule to show for it.
 func TestWhyOnAMemberWithAWildcard(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Forwards = []*adminpb.ProxyRule{{Service: "*", Protocol: "http-proxy", Address: "127.0.0.1:3128"}}
 	s.Peers[0].Offers = []*adminpb.Offer{{Service: "wiki", Protocol: "tcp"}, {Service: "echo", Protocol: "grpc"}}
 	f := serveInspecting(t, answerWith(s))
@@ -231,7 +231,7 @@ func TestDoctorOnAMemberThatIsLostHalfway(t *testing.T) {
 		if r.GetMethod() == "Events" {
 			return status.Error(codes.Unavailable, "the connection was closed")
 		}
-		return answerWith(clitest.FakePicture())(r, stream)
+		return answerWith(clitest.FakeSnapshot())(r, stream)
 	})
 	if got := f.run(t, "doctor"); got.code != cli.ExitUnreachable {
 		t.Errorf("got %+v, want exit status %d", got, cli.ExitUnreachable)

@@ -40,7 +40,7 @@ func TestCertRotate(t *testing.T) {
 
 // The certificates of the fake node and of node-b expire in 23h59m58s. For node-c and node-d, only the epoch is known.
 func TestCertCheck(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	for args, want := range map[string]struct {
 		code int
 		out  string
@@ -71,7 +71,7 @@ func TestCertCheck(t *testing.T) {
 	}
 
 	// Without --within, a certificate is due in the last quarter of its lifetime, which is about 6 hours.
-	late := clitest.FakePicture()
+	late := clitest.FakeSnapshot()
 	late.TimeMs = 1_700_086_400_000 - 6*3_600_000 // 6 of its 24 hours are left
 	f.Shows[0] = late
 	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitDone {
@@ -90,7 +90,7 @@ func TestCertCheck(t *testing.T) {
 // g2g seeds lists, adds and removes seed addresses. Only added ones can be removed: a.example:1 comes from the
 // configuration, and d.example:1 from peers.
 func TestServices(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shared: clitest.FakeServices()})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shared: clitest.FakeSeeds()})
 	for line, want := range map[string]call{
 		"seeds -o name":                 {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
 		"seeds list -o name":            {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
@@ -144,7 +144,7 @@ func trips(rtts ...int64) (all []*adminpb.PingResponse) {
 // g2g ping prints each round trip and a summary. It exits with ExitUnreachable if the peer never answers, but with
 // ExitFailed if the local node is too busy.
 func TestPing(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Trips: trips(300, 0, 100, 250, 5000)})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}, Trips: trips(300, 0, 100, 250, 5000)})
 	got := run(t, "", nil, "ping", "node-b", "-c", "4", "--dir", f.Dir)
 	want := "node-b seq=1 rtt=0.300ms\nnode-b seq=2 no answer\nnode-b seq=3 rtt=0.100ms\nnode-b seq=4 rtt=0.250ms\n" +
 		"3 of 4 answered: min 0.100ms, median 0.250ms, max 0.300ms\n"
@@ -186,7 +186,7 @@ func TestPingExplainsAMembershipRefusal(t *testing.T) {
 		"status":     {Unheard: detailed.Err()},
 		"round trip": {Trips: []*adminpb.PingResponse{{Error: "reworded", NotMember: true}}},
 	} {
-		f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
+		f.Shows = []*adminpb.Snapshot{clitest.FakeSnapshot()}
 		got := run(t, "", nil, "ping", "node-b", "--dir", clitest.ServeFake(t, f).Dir)
 		if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "g2g peers --evicted") {
 			t.Errorf("%s: exit %d (want %d), stderr %s", name, got.code, cli.ExitUnreachable, got.err)
@@ -196,7 +196,7 @@ func TestPingExplainsAMembershipRefusal(t *testing.T) {
 
 // g2g ping refuses invalid arguments, an unknown peer, and the local node itself, which is node-a or FakeID(1).
 func TestPingRefuses(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}})
 	for line, code := range map[string]int{
 		"":                      cli.ExitUsage,
 		"node-a":                cli.ExitUsage,

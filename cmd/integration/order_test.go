@@ -16,7 +16,7 @@ import (
 // B), node-g was never measured, and node-c is dead. The query order is b, e, d, f, g. Nodes e, f and g have the seed
 // address s.example:1, and serve pkg.e, pkg.f and pkg.g.
 func nearAndFarSnapshot() *adminpb.Snapshot {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Peers[2].State, s.Peers[2].Unreachable = api.StateAlive, false
 	for n, name := range map[byte]string{5: "node-e", 6: "node-f", 7: "node-g"} {
 		s.Peers = append(s.Peers, &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: api.ModeServer, State: api.StateAlive, Services: []string{"s.example:1"}, Serves: []string{"pkg." + name[5:]}})

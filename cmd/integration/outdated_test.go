@@ -28,7 +28,7 @@ func (*pickyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Relo
 // A failing command suggests a restart, once, only if the running node is an earlier release than the command.
 func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
 	for version, earlier := range map[string]bool{"v0.8.0": true, "v0.8.0+20270101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false} {
-		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
+		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}}}
 		node.Shows[0].Self.Release = version
 		node.Shows[0].Self.Version = "shop 2" // a program that embeds a node reports its own version
 		clitest.ServeAdmin(t, &node.FakeNode, node)

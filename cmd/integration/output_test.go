@@ -44,7 +44,7 @@ func golden(t *testing.T, name, got string) {
 
 // Each output format has a golden file, so a change shows up as a diff.
 func TestFormats(t *testing.T) {
-	p := api.PictureOf(clitest.FakePicture())
+	p := api.SnapshotOf(clitest.FakeSnapshot())
 	now := p.Taken
 	nominations := []api.NominationView{api.NominationOf(clitest.FakeNomination())}
 	events := []api.EventView{
@@ -71,7 +71,7 @@ func TestFormats(t *testing.T) {
 			inspect.EventListing.Write(&b, format, events),
 			cli.WriteObject(&b, format, api.CertsOf(p)[2], "node-c", inspect.ChainFields(api.CertsOf(p)[2], p)),
 			inspect.PeerListing.Write(&b, format, nil),
-			settings.SeedListing(now).Write(&b, format, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
+			settings.SeedListing(now).Write(&b, format, api.SeedsOf(&adminpb.ServicesResponse{Services: clitest.FakeSeeds()})),
 			inspect.DueListing(now).Write(&b, format, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
 			cli.WriteObject(&b, format, rotated, "8", inspect.RotatedFields(rotated, now)),
 			doctor.WriteFindings(&b, format, findings),
@@ -103,7 +103,7 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		{"events", api.EventView{}, "seq time kind severity peer name detail broadcast payload base64"},
 		{"tags", api.TagView{}, "key value origin"},
 		{"version", cli.VersionView{}, "version commit go protocol_min protocol_max"},
-		{"services", api.ServiceView{}, "address origin last_visit last_id last_name self error visits told_by"},
+		{"services", api.SeedView{}, "address origin last_visit last_id last_name self error visits told_by"},
 		{"ping", api.PingView{}, "id name sent answered min_ms median_ms max_ms round_trips"},
 		{"ping.round_trips", api.TripView{}, "seq rtt_ms error"},
 		{"query", api.AnswerView{}, "id name hops elapsed_ms answer answer_base64 error unknown component"},

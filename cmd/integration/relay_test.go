@@ -11,10 +11,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// relayedSnapshot returns FakePicture with node-b behind two relays: vm, which is in use and throttled, and one that is
+// relayedSnapshot returns FakeSnapshot with node-b behind two relays: vm, which is in use and throttled, and one that is
 // known only by its address. node-b provides the service files. The dead node-c also lists vm, and node-d has no relay.
 func relayedSnapshot() *adminpb.Snapshot {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	vm := &adminpb.Relay{Id: clitest.FakeID(7), Name: "vm", Addresses: []string{"192.0.2.7:7401"}, Throttled: true}
 	unknown := &adminpb.Relay{Addresses: []string{"192.0.2.8:7401"}}
 	s.Peers[0].Via, s.Peers[0].Relays = vm, []*adminpb.Relay{vm, unknown}
@@ -112,7 +112,7 @@ func TestStatusShowsRelayRoles(t *testing.T) {
 		"relays for 3 members: 12 connections, 0.5 of 16 MiB/s":     relaying(512<<10, 16<<20),
 		"relays for 3 members: 12 connections, 80 KiB/s (no limit)": relaying(80<<10, 0),
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Self.Relay = relay
 		dir := serveSnapshot(t, s)
 		got := ""
@@ -167,7 +167,7 @@ func TestNominateChecksRelays(t *testing.T) {
 		"standing":           {through(open), "--standing", unstableAddress},
 		"standing with --at": {through(), "--standing --at 192.0.2.1:7402", ""},
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Self.Relay = c.relay
 		got := run(t, "", nil, append(strings.Fields("nominate "+c.flags), "--dir", serveSnapshot(t, s))...)
 		for _, text := range []string{portClosed, noRelay, unstableAddress} {

@@ -10,9 +10,9 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// snapshotWithVerdict returns FakePicture with data, and with a verdict on node-b, the only active peer.
+// snapshotWithVerdict returns FakeSnapshot with data, and with a verdict on node-b, the only active peer.
 func snapshotWithVerdict(verdict string) *adminpb.Snapshot {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Diagnosed = true
 	s.Self.Active = 1
 	s.Self.DataHash = "00000000000000aa"
@@ -72,7 +72,7 @@ func TestCommandsShowTheStateOfReplication(t *testing.T) {
 	dirs := map[string]string{
 		"same":    serveDataNode(t, snapshotWithVerdict("same")),
 		"full":    serveDataNode(t, full),
-		"unknown": serveDataNode(t, clitest.FakePicture()),
+		"unknown": serveDataNode(t, clitest.FakeSnapshot()),
 	}
 	const capacity = "capacity the network holds more samples than a node can store, and some may have no replica; raise data.capacity, back up"
 	for _, c := range []struct{ node, command, want string }{

@@ -17,7 +17,7 @@ import (
 
 // granter is a fake node that supports roles. It previews one grant, and may ask the founder key to sign another.
 type granter struct {
-	clitest.FakeRuler
+	clitest.FakeEvictor
 	asked    pki.Grant            // what it asks the founder key to sign
 	subject  pki.Chain            // the admission chain that it sends with that grant
 	signed   int                  // the number of signed grants that it has received
@@ -27,7 +27,7 @@ type granter struct {
 
 func serveGranter(t *testing.T) *granter {
 	f := &granter{}
-	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
+	f.Shows = []*adminpb.Snapshot{clitest.FakeSnapshot()}
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	return f
 }
@@ -42,7 +42,7 @@ func (f *granter) SetRoles(_ context.Context, r *adminpb.SetRolesRequest) (*admi
 
 func (f *granter) Evict(ctx context.Context, r *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
 	f.signed += len(r.GetSignedGrants())
-	return f.withGrant(f.FakeRuler.Evict(ctx, r))
+	return f.withGrant(f.FakeEvictor.Evict(ctx, r))
 }
 
 // withGrant adds f.asked to a reply, as the grant to sign.
@@ -126,7 +126,7 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		f := serveGranter(t)
 		keyFile, _ := f.FounderKey(t)
 		f.asked = c.asked
-		f.Payload = pki.Ruling{Node: target, Out: strings.HasPrefix(c.line, "evict"), Version: 1}
+		f.Payload = pki.Revocation{Node: target, Out: strings.HasPrefix(c.line, "evict"), Version: 1}
 		f.asked.Version = 1
 		f.subject = subject
 		f.Shows[0].Peers[1].Id = target.String() // node-c

@@ -30,7 +30,7 @@ func TestReplaceSuggestsACommandThatKeepsOtherForwards(t *testing.T) {
 	if err := clitest.WriteFile(dir, config.FileName, file); err != nil {
 		t.Fatal(err)
 	}
-	forwards := func() []config.Passage {
+	forwards := func() []config.Rule {
 		layer, err := config.LoadFile(filepath.Join(dir, config.FileName))
 		if err != nil {
 			t.Fatal(err)
@@ -58,7 +58,7 @@ func TestReplaceSuggestsACommandThatKeepsOtherForwards(t *testing.T) {
 	want[2].Wait = true
 	want[3].Wait = true
 	after := forwards()
-	if len(after) != len(want) || slices.ContainsFunc(want, func(p config.Passage) bool { return !slices.Contains(after, p) }) {
+	if len(after) != len(want) || slices.ContainsFunc(want, func(p config.Rule) bool { return !slices.Contains(after, p) }) {
 		t.Errorf("after %s: got %+v, want %+v", suggestion, after, want)
 	}
 }
@@ -69,7 +69,7 @@ func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
 	if err := clitest.WriteFile(dir, config.FileName, ""); err != nil {
 		t.Fatal(err)
 	}
-	want := []config.Passage{
+	want := []config.Rule{
 		{Service: "*", Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
 		{Service: "site", Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("role:web")},
 		{Service: "site", Address: "127.0.0.1:2", Protocol: config.ProtocolTCP, Allow: config.Allow("role:other")},
@@ -102,7 +102,7 @@ func TestSuggestedCommandsChangeOneForward(t *testing.T) {
 			t.Fatalf("%q: %+v", args, got)
 		}
 	}
-	want := []config.Passage{
+	want := []config.Rule{
 		{Service: "db", Address: "127.0.0.1:1", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db")},
 		{Service: "db", Address: second, Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
 	}

@@ -227,7 +227,7 @@ func (handlerNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.Con
 }
 
 func TestHandlerListsTheHandlersOfTheRunningNode(t *testing.T) {
-	node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}
+	node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakeSnapshot()}}
 	clitest.ServeAdmin(t, node, handlerNode{node})
 	clitest.WantContains(t, run(t, "", nil, "handler", "--dir", node.Dir).out, "dead   30s      *      //a")
 }

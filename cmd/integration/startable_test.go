@@ -55,7 +55,7 @@ func memberDir(t *testing.T, mode pki.Mode, depth int, seeds ...string) string {
 		nomination.MayNominate = nomination.Mode == pki.Server
 		chain = must(chain.Admit(keys[i], keys[i+1].Key(), nomination, now))
 	}
-	if err := errors.Join(d.SaveMembership(genesis, chain), d.Save(store.Changes{Services: seeds, ServicesChanged: true}), d.Close()); err != nil {
+	if err := errors.Join(d.SaveMembership(genesis, chain), d.Save(store.Changes{AddedSeeds: seeds, AddedSeedsChanged: true}), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -194,7 +194,7 @@ func withPadding(c config.Config, size int) config.Config {
 	c.Routes = slices.Clone(c.Routes)
 	for i := 0; size > 0; i, size = i+1, size-pki.MaxServiceName {
 		name := fmt.Sprintf("p%02d", i) + strings.Repeat("x", max(0, min(size, pki.MaxServiceName)-3))
-		c.Routes = append(c.Routes, config.Passage{Service: name, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")})
+		c.Routes = append(c.Routes, config.Rule{Service: name, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")})
 	}
 	return c
 }

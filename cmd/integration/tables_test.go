@@ -26,11 +26,11 @@ const wrongAddress = "203.0.113.7:7499"
 // busyName returns the name of the member with the ID FakeID(n).
 func busyName(n byte) string { return fmt.Sprintf("web-paris-%02d", n) }
 
-// serveBusyNode serves a busyNode until the test ends. It has the peers of FakePicture under longer names, ten admitted
+// serveBusyNode serves a busyNode until the test ends. It has the peers of FakeSnapshot under longer names, ten admitted
 // members, one route, one failing forward and a relay.
 func serveBusyNode(t *testing.T) *busyNode {
 	f := &busyNode{}
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	now := time.Now()
 	relay := &adminpb.Relay{Id: clitest.FakeID(2), Name: busyName(2), Addresses: []string{"203.0.113.102:7401"}}
 	offers := []*adminpb.Offer{{Service: "shop.v1.Inventory", Protocol: "grpc", Health: "unhealthy"}}
@@ -69,7 +69,7 @@ func serveBusyNode(t *testing.T) *busyNode {
 		Checks: []*adminpb.PathCheck{{Cause: "denied", ProviderId: clitest.FakeID(2), ProviderName: busyName(2), Message: "not allowed"}},
 	}}
 	self.Relay = &adminpb.RelayStatus{Needed: true, WitnessName: busyName(3), Relays: []*adminpb.Relay{relay}}
-	f.Shows, f.Shared = []*adminpb.Snapshot{s}, clitest.FakeServices()
+	f.Shows, f.Shared = []*adminpb.Snapshot{s}, clitest.FakeSeeds()
 	f.Shared[0].Address, f.Shared[0].LastName, f.Shared[0].ToldBy = "g2g.internal.example.com:7401", busyName(2), names
 	f.EventLog = []*adminpb.Event{{TimeMs: now.UnixMilli(), Kind: "unreachable", Severity: "warning", Name: busyName(2), Detail: "no answer for 10s"}}
 	clitest.ServeAdmin(t, &f.FakeNode, f)

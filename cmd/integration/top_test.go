@@ -127,7 +127,7 @@ func TestTopInALocale(t *testing.T) {
 
 // A filter selects the same peers in the dashboard as in g2g peers.
 func TestTopFiltersLikePeers(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Peers[0].Tags, s.Peers[0].Serves, s.Peers[0].Group = map[string]string{"zone": "eu"}, []string{"hello.Greeter"}, "A"
 	s.Peers[1].Roles, s.Self.RolesState = []string{"db"}, "synchronized"
 	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us east"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}

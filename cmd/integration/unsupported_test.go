@@ -140,7 +140,7 @@ func TestCommandsRefuseAnUnsupportedNodeAndChangeNothing(t *testing.T) {
 	before := contentsOf(node.dir)
 
 	outputs := t.TempDir()
-	key, _ := clitest.ServeRuler(t, nil).FounderKey(t)
+	key, _ := clitest.ServeEvictor(t, nil).FounderKey(t)
 
 	for _, line := range nodeCommands {
 		if line == "restart" && runtime.GOOS == "windows" { // it fails there before it calls the node

@@ -28,7 +28,7 @@ func TestCallerSeesAProviderThatRejectsCalls(t *testing.T) {
 		stats.Methods = append(stats.Methods, &adminpb.MethodCalls{Method: fmt.Sprintf("/db/A%02d", i), Code: "OK", Calls: 100})
 	}
 	stats.Methods = append(stats.Methods, &adminpb.MethodCalls{Method: rejected.Method, Code: "Canceled", Calls: 1}, rejected)
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Peers[0].Offers = []*adminpb.Offer{{Service: "db", Protocol: "grpc", Health: health.Healthy}}
 	s.Self.ServiceStats = []*adminpb.ServiceStats{stats, {Service: "db", Side: "server"}, {Service: "unrelated"}}
 	s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: "127.0.0.1:1", Allow: []string{"*"}, MostlyErrors: true}}
@@ -72,7 +72,7 @@ func TestProviderSeesTheConditionOfItsRoute(t *testing.T) {
 		{&adminpb.ProxyRule{Health: health.Unhealthy, Error: "the health check timed out"}, "unhealthy", "if it hangs", cli.ExitUnhealthy},
 	} {
 		c.route.Service = "db"
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Self.Routes = []*adminpb.ProxyRule{c.route}
 		s.Self.Offers = []*adminpb.Offer{{Service: "db", Health: health.Healthy}}
 		s.Self.ServiceStats = []*adminpb.ServiceStats{{Service: "db", Side: "server", Running: 2}}
@@ -101,7 +101,7 @@ func TestWhyKeepsAnIntendedExclusion(t *testing.T) {
 			s.Self.Forwards = append(s.Self.Forwards, other)
 		},
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		excluded := &adminpb.PathCheck{Cause: string(health.CauseExcluded), ProviderId: staging, TimeMs: s.GetTimeMs()}
 		s.Self.Forwards = []*adminpb.ProxyRule{
 			{Service: "db", Address: "127.0.0.1:1", Allow: []string{production}, Checks: []*adminpb.PathCheck{excluded}},

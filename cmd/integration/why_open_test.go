@@ -13,7 +13,7 @@ import (
 // No command calls a forward unreachable while its open connection works. The test still fails, with the same cause.
 func TestForwardWhoseOpenConnectionWorks(t *testing.T) {
 	const message = "open connections work"
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: "127.0.0.1:1", Checks: []*adminpb.PathCheck{
 		{Cause: string(health.CauseUnreachable), ProviderId: clitest.FakeID(2), ProviderName: "b", Message: message, OpenWorks: true},
 	}}}

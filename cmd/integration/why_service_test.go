@@ -52,8 +52,8 @@ func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 		}
 	}()
 	everyone, someoneElse := node.Allow(config.AnyMember), node.Allow(clitest.FakeID(1))
-	tcp := func(service, address string, allow node.AllowList) config.Passage {
-		return config.Passage{Service: service, Address: address, Protocol: config.ProtocolTCP, Allow: allow}
+	tcp := func(service, address string, allow node.AllowList) config.Rule {
+		return config.Rule{Service: service, Address: address, Protocol: config.ProtocolTCP, Allow: allow}
 	}
 	listening := backend.Addr().String()
 	anyPort := "127.0.0.1:0"
@@ -63,14 +63,14 @@ func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 		opt.NoAdmin = false
 		switch cfg.Name {
 		case "db":
-			cfg.Routes = []config.Passage{
+			cfg.Routes = []config.Rule{
 				tcp("works", listening, everyone), tcp("denies", listening, someoneElse), tcp("untrusted", listening, everyone), tcp("stopped", closed, everyone),
 				tcp("mismatch", listening, everyone), tcp("unforwarded", listening, everyone), tcp("db", listening, everyone),
 			}
 		case "edge":
-			cfg.Routes, cfg.Gossip.Advertise = []config.Passage{tcp("relayed", listening, everyone)}, []string{closed}
+			cfg.Routes, cfg.Gossip.Advertise = []config.Rule{tcp("relayed", listening, everyone)}, []string{closed}
 		case "caller":
-			cfg.Forwards = []config.Passage{
+			cfg.Forwards = []config.Rule{
 				tcp("works", anyPort, everyone), tcp("denies", anyPort, everyone), tcp("untrusted", anyPort, someoneElse), tcp("stopped", anyPort, everyone),
 				{Service: "mismatch", Address: anyPort, Allow: everyone}, tcp("missing", anyPort, everyone), tcp("relayed", anyPort, everyone),
 			}
@@ -185,7 +185,7 @@ func testWhyArguments(t *testing.T, caller, db string) {
 
 // The catalog shows a backend as down as soon as the node knows, even before the node has advertised that.
 func TestCatalogShowsOwnFailedBackend(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Offers = []*adminpb.Offer{{Service: "db", Protocol: "tcp", Health: health.Unchecked}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "tcp", Health: "failing", Error: "connection refused"}}
 	dir := serveSnapshot(t, s)
@@ -208,7 +208,7 @@ func TestWhyShowsWhereCallsGo(t *testing.T) {
 	// why runs g2g why db on a node with the given balancers. An empty listen address stands for a node without a
 	// forward.
 	why := func(listen, format string, balancers ...*adminpb.Balancer) call {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[2].Name = "B", new(0.4), "d\x1b[31m"
 		s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: listen, Checks: []*adminpb.PathCheck{{ProviderId: clitest.FakeID(2)}}}}
 		s.Self.Balancers = balancers
@@ -216,7 +216,7 @@ func TestWhyShowsWhereCallsGo(t *testing.T) {
 		clitest.ServeAdmin(t, fake, checkingNode{fake})
 		return run(t, "", nil, "why", "db", "-o", format, "--dir", fake.Dir)
 	}
-	now := clitest.FakePicture().GetTimeMs()
+	now := clitest.FakeSnapshot().GetTimeMs()
 	busy := &adminpb.Balancer{
 		Service: "db", Pick: "near", Calls: 900, LastCallMs: now + 1, Overflow: 0.25, OverflowCause: "busy", Others: 6, OmittedProviders: 2,
 		Providers: []*adminpb.Balancer_Provider{
@@ -268,7 +268,7 @@ func TestWhyOnAProxyForAllServices(t *testing.T) {
 		Service: "*", Protocol: config.ProtocolHTTPProxy, Address: "127.0.0.1:1055", Checks: []*adminpb.PathCheck{{Message: "one by one"}},
 	}
 	why := func(service string, configured []*adminpb.ProxyRule, tested *adminpb.ProxyRule) call {
-		before, after := clitest.FakePicture(), clitest.FakePicture()
+		before, after := clitest.FakeSnapshot(), clitest.FakeSnapshot()
 		before.Self.Forwards = configured
 		after.Self.Forwards = []*adminpb.ProxyRule{tested}
 		fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{before}}

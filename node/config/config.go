@@ -47,8 +47,8 @@ type Config struct {
 	Stop      Stop
 	Monitor   Monitor
 	Log       Log
-	Routes    []Passage // local services exposed to other members
-	Forwards  []Passage // local ports for reaching services on other members
+	Routes    []Rule    // local services exposed to other members
+	Forwards  []Rule    // local ports for reaching services on other members
 	On        []Handler // programs that g2g serve runs for events, broadcasts and queries
 	Handlers  HandlerOptions
 	Proxy     Proxy

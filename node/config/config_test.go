@@ -51,7 +51,7 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%s: the key lacks a rule, doc, type, field or check", k.Path)
 		}
 		// Exactly the durations have a unit, the lists a maximum length, and the rules and handlers tables.
-		if (k.Type == Duration) != (k.Unit != "") || k.isList() != (k.most > 0) || k.isTables() != (k.Type == Passages || k.Type == Handlers) {
+		if (k.Type == Duration) != (k.Unit != "") || k.isList() != (k.most > 0) || k.isTables() != (k.Type == Rules || k.Type == Handlers) {
 			t.Errorf("%s: unit %q, most %d do not fit type %q", k.Path, k.Unit, k.most, k.Type)
 		}
 	}

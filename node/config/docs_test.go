@@ -120,7 +120,7 @@ For examples, see [the guide to services](../services.md) (~route~ and ~forward~
 `
 
 // typeNames holds the display names of types whose values do not read well in a table.
-var typeNames = map[Type]string{Text: "string", Amount: "size", Switch: "boolean", Handlers: string(Passages)}
+var typeNames = map[Type]string{Text: "string", Amount: "size", Switch: "boolean", Handlers: string(Rules)}
 
 // codeSpans matches the commands, examples and patterns that the page formats as code.
 var codeSpans = regexp.MustCompile(`g2g (peers( -f [\w:=]+)?|data load|serve)|pkg\.[\w.:=?]*\w|\[\[route]]|` +
@@ -150,7 +150,7 @@ func document() string {
 func ownRule(k Key) string {
 	rule := strings.NewReplacer(". "+addressRule, "", ". "+listenRule, "").Replace(k.Rule)
 	if k.Path == "forward" {
-		return strings.Replace(rule, passageRule, `up to 64 tables, with "service", "protocol", "allow" and "balance" as in a route. `, 1)
+		return strings.Replace(rule, ruleHelp, `up to 64 tables, with "service", "protocol", "allow" and "balance" as in a route. `, 1)
 	}
 	return rule
 }

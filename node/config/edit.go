@@ -55,7 +55,7 @@ func Unset(path string) (Edit, error) {
 	switch {
 	case !ok:
 		return Edit{}, errors.New("unknown key " + quoted(path) + suggestion(path, paths()))
-	case k.Type == Passages:
+	case k.Type == Rules:
 		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g %[1]s add and g2g %[1]s remove", path)
 	case k.isTables():
 		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g handler add and g2g handler remove", path)

@@ -17,7 +17,7 @@ const (
 )
 
 // Rules returns c.Routes or c.Forwards.
-func (c Config) Rules(kind RuleKind) []Passage {
+func (c Config) Rules(kind RuleKind) []Rule {
 	if kind == Route {
 		return c.Routes
 	}
@@ -25,14 +25,14 @@ func (c Config) Rules(kind RuleKind) []Passage {
 }
 
 // Check returns p with its address in canonical form, or an error if p is not a valid rule.
-func (kind RuleKind) Check(p Passage) (Passage, error) {
+func (kind RuleKind) Check(p Rule) (Rule, error) {
 	k, ok := lookUp(string(kind))
-	if !ok || k.Type != Passages {
-		return Passage{}, fmt.Errorf("unknown kind of rule %q", kind)
+	if !ok || k.Type != Rules {
+		return Rule{}, fmt.Errorf("unknown kind of rule %q", kind)
 	}
 	p = p.clean(k)
 	if reason := k.check(p.text()); reason != "" {
-		return Passage{}, errors.New(reason)
+		return Rule{}, errors.New(reason)
 	}
 	return p, nil
 }
@@ -40,7 +40,7 @@ func (kind RuleKind) Check(p Passage) (Passage, error) {
 // EditRules returns an edit that deletes the tables for which remove returns true, and then appends
 // a table for each of the given rules. A rule that replaces one for the same service instead changes
 // that table in place, and keeps its comments.
-func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, error) {
+func EditRules(kind RuleKind, remove func(Rule) bool, add ...Rule) (Edit, error) {
 	k, _ := lookUp(string(kind))
 	add = slices.Clone(add)
 	for i, p := range add {
@@ -49,7 +49,7 @@ func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, 
 			return Edit{}, err
 		}
 	}
-	if k.Type != Passages || remove == nil {
+	if k.Type != Rules || remove == nil {
 		return Edit{}, errors.New("edit rules: invalid kind or missing remove function")
 	}
 
@@ -133,12 +133,12 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 
 // successors assigns each added rule to the index of a removed rule for the same service, preferably
 // one with the same address. It returns the added rules that replace none separately.
-func successors(rules []Passage, remove func(Passage) bool, add []Passage) (replaced map[int]Passage, appended []Passage) {
-	replaced, appended = map[int]Passage{}, slices.Clone(add)
+func successors(rules []Rule, remove func(Rule) bool, add []Rule) (replaced map[int]Rule, appended []Rule) {
+	replaced, appended = map[int]Rule{}, slices.Clone(add)
 	// The first pass pairs rules with the same address, and the second pairs the rest.
 	for _, anyAddress := range []bool{false, true} {
 		for i, old := range rules {
-			j := slices.IndexFunc(appended, func(p Passage) bool { return p.Name() == old.Name() && (anyAddress || p.Address == old.Address) })
+			j := slices.IndexFunc(appended, func(p Rule) bool { return p.Name() == old.Name() && (anyAddress || p.Address == old.Address) })
 			if _, taken := replaced[i]; j >= 0 && !taken && remove(old) {
 				replaced[i] = appended[j]
 				appended = slices.Delete(appended, j, j+1)

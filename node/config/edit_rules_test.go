@@ -41,7 +41,7 @@ func TestSetTablesReadsEntries(t *testing.T) {
 	long := Handler{Event: []string{"dead", "left"}, Run: []string{"/a", `\"},{"event":`, "},dead=/x"}, Timeout: time.Minute, Allow: Allow()}
 	want := Config{
 		On:       []Handler{short, long, long, short, short},
-		Forwards: []Passage{{Service: "a?b=c&d=e", Address: "127.0.0.1:1", Allow: Allow("*", "x@1:2+3")}, {Service: "b", Address: "[::1]:2"}},
+		Forwards: []Rule{{Service: "a?b=c&d=e", Address: "127.0.0.1:1", Allow: Allow("*", "x@1:2+3")}, {Service: "b", Address: "[::1]:2"}},
 	}
 	var got Config
 	for _, e := range (Loaded{Config: want}).Entries() {

@@ -68,7 +68,7 @@ func TestEditErrors(t *testing.T) {
 // Each edit of a generated file changes exactly one setting, and unsetting them all restores the file.
 func TestEditsAreIndependentAndReversible(t *testing.T) {
 	start := Default()
-	start.Name, start.Routes = "alpha", []Passage{{Service: "a.B", Address: "127.0.0.1:3"}}
+	start.Name, start.Routes = "alpha", []Rule{{Service: "a.B", Address: "127.0.0.1:3"}}
 	checkEdits(t, string(Template(start)), start)
 	start.Routes = nil
 	checkEdits(t, string(Template(start)), start)

@@ -27,7 +27,7 @@ const (
 	Number    Type = "number"
 	Choice    Type = "choice"
 	Switch    Type = "true or false"
-	Passages  Type = "list of tables" // service=host:port items in an environment variable
+	Rules     Type = "list of tables" // service=host:port items in an environment variable
 	Handlers  Type = "tables [[on]]"  // event=path items in an environment variable
 )
 
@@ -44,7 +44,7 @@ type Key struct {
 	Doc     string // description of the setting and its trade-offs
 	Live    bool   // whether a change takes effect on reload rather than on restart
 
-	field func(*Config) any   // *string, *[]string, *[]Passage, *[]Handler, *bool, *int, *Bytes or *time.Duration
+	field func(*Config) any   // *string, *[]string, *[]Rule, *[]Handler, *bool, *int, *Bytes or *time.Duration
 	check func(string) string // returns why one value breaks Rule, or ""
 	most  int                 // maximum number of list entries
 	// required and optional are the keys of each table in a list of tables.
@@ -316,7 +316,7 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Outbound.Proxy }, check: outbound.Check,
 	},
 	{
-		Path: "route", Type: Passages, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,
+		Path: "route", Type: Rules, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
 			"so run the backend on the same host. Only the members in allow can use the route. " +
@@ -329,10 +329,10 @@ var table = []Key{
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
 			"postgres=127.0.0.1:5432?protocol=tcp&allow=role:web+ID.",
 		field: func(c *Config) any { return &c.Routes },
-		check: checkPassage(checkRouteService, checkBackend, routeOptions), cross: crossRoutes,
+		check: checkRule(checkRouteService, checkBackend, routeOptions), cross: crossRoutes,
 	},
 	{
-		Path: "forward", Type: Passages, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
+		Path: "forward", Type: Rules, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
 			"other members. Any client that can connect makes calls with this node's identity: any user on this host for " +
 			"a loopback port, the networks in sources if it is set, and the node's user for a Unix socket without socket_mode. " +
@@ -347,7 +347,7 @@ var table = []Key{
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },
-		check: checkPassage(checkForwardService, checkForwardPort, forwardOptions), cross: crossForwards,
+		check: checkRule(checkForwardService, checkForwardPort, forwardOptions), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,

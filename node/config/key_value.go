@@ -28,8 +28,8 @@ func (k Key) texts(c Config) []string {
 		return slices.Clone(*field)
 	case *bool:
 		return []string{strconv.FormatBool(*field)}
-	case *[]Passage:
-		return lists.Map(*field, Passage.text)
+	case *[]Rule:
+		return lists.Map(*field, Rule.text)
 	case *[]Handler:
 		return lists.Map(*field, Handler.text)
 	default:
@@ -52,8 +52,8 @@ func (k Key) assign(c *Config, texts []string) error {
 	case *[]string:
 		*list = lists.Map(texts, k.clean)
 		return nil
-	case *[]Passage:
-		return k.assignPassages(list, texts)
+	case *[]Rule:
+		return k.assignRules(list, texts)
 	case *[]Handler:
 		var handlers []Handler
 		for _, text := range texts {
@@ -117,16 +117,16 @@ func (k Key) foldNames(texts []string) []string {
 	return lists.Map(texts, naming.FoldName)
 }
 
-func (k Key) assignPassages(list *[]Passage, texts []string) error {
-	var passages []Passage
+func (k Key) assignRules(list *[]Rule, texts []string) error {
+	var rules []Rule
 	for _, text := range texts {
-		p, err := parsePassage(text)
+		p, err := parseRule(text)
 		if err != nil {
 			return fmt.Errorf("%s = %s: %w", k.Path, quoted(text), err)
 		}
-		passages = append(passages, p.clean(k))
+		rules = append(rules, p.clean(k))
 	}
-	*list = passages
+	*list = rules
 	return nil
 }
 

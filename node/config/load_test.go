@@ -81,8 +81,8 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	// Each triple holds the values for the file, the environment and the flag.
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
-		Members:  {"a", "none", "c"},
-		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=//a", "left=//b,broadcast:deploy=//c", ""},
+		Members: {"a", "none", "c"},
+		Rules:   {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=//a", "left=//b,broadcast:deploy=//c", ""},
 	}
 	for _, k := range Keys() {
 		t.Run(k.Path, func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 			tableName, key := splitPath(k.Path)
 			text := key + " = " + k.literal(value[:1])
 			switch k.Type {
-			case Passages:
+			case Rules:
 				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.required[1] + " = '127.0.0.1:1'"
 			case Handlers:
 				text = "[[on]]\nevent = ['dead']\nrun = ['//a']"

@@ -231,7 +231,7 @@ func (k Key) kind() string {
 		return `a string such as "127.0.0.1:7401"`
 	case Addresses:
 		return `a list of strings such as ["192.0.2.1:7401"]`
-	case Passages, Handlers:
+	case Rules, Handlers:
 		return fmt.Sprintf("[[%s]] tables, each with %s", k.Path, strings.Join(k.required, " and "))
 	case Duration:
 		return `a string such as "10s"`

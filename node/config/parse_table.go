@@ -116,7 +116,7 @@ func (w *walk) end() {
 func (e *entry) text() (string, error) {
 	if e.key.Type != Handlers {
 		// The second required key holds the address: "backend" in a route, and "listen" in a forward.
-		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.required[1])}
+		p := Rule{Service: e.first(serviceKey), Address: e.first(e.key.required[1])}
 		var options []option
 		for _, name := range e.key.optional {
 			if values, ok := e.values[name]; ok {

@@ -81,7 +81,7 @@ func TestParseRoutesAndForwards(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := Default()
-		want.Routes, want.Forwards = []Passage{{Service: "a.B", Address: "h:1"}, {Service: "a.C", Address: "h:2"}}, []Passage{{Service: "c.D", Address: "127.0.0.1:1", Pick: "order"}}
+		want.Routes, want.Forwards = []Rule{{Service: "a.B", Address: "h:1"}, {Service: "a.C", Address: "h:2"}}, []Rule{{Service: "c.D", Address: "127.0.0.1:1", Pick: "order"}}
 		want.Log.Level = "warn"
 		if got := layer.Apply(Default()); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", text, got, want)
@@ -233,9 +233,9 @@ func randomConfig(random *rand.Rand) Config {
 			for range random.Intn(5) {
 				*field = append(*field, randomText(random))
 			}
-		case *[]Passage:
+		case *[]Rule:
 			for range random.Intn(3) {
-				p := Passage{Service: strings.ReplaceAll(randomText(random), "=", ""), Address: randomText(random)}
+				p := Rule{Service: strings.ReplaceAll(randomText(random), "=", ""), Address: randomText(random)}
 				if k.Path == "forward" {
 					p.Pick = randomText(random)
 				}

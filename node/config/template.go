@@ -88,7 +88,7 @@ func (k Key) tables(c Config) [][]tableKey {
 	if k.Type == Handlers {
 		return lists.Map(c.On, Handler.keys)
 	}
-	return lists.Map(c.Rules(RuleKind(k.Path)), func(p Passage) []tableKey { return p.keys(k) })
+	return lists.Map(c.Rules(RuleKind(k.Path)), func(p Rule) []tableKey { return p.keys(k) })
 }
 
 // A tableKey is one line of a table: a key and its value in TOML.

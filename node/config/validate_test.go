@@ -55,53 +55,53 @@ func TestValidate(t *testing.T) {
 		{"life long", func(c *Config) { c.Leaf.Life = 721 * time.Hour }, `leaf.life = "721h": too long; valid values: 1m to 720h`},
 		{"format", func(c *Config) { c.Log.Format = "xml" }, `log.format = "xml": unknown value; valid values: text or json`},
 		{"level", func(c *Config) { c.Log.Level = "INFO" }, `log.level = "INFO": unknown value; valid values: debug, info, warn or error`},
-		{"route", func(c *Config) { c.Routes = passages("a.B=127.0.0.1:1", "C=app:2", "a.b_2.C=[::1]:3") }, ""},
+		{"route", func(c *Config) { c.Routes = rules("a.B=127.0.0.1:1", "C=app:2", "a.b_2.C=[::1]:3") }, ""},
 		{"route with a reserved name", func(c *Config) {
-			c.Routes = passages("g2g.gossip.v1.Gossip=127.0.0.1:1", "g2g=h:1")
+			c.Routes = rules("g2g.gossip.v1.Gossip=127.0.0.1:1", "g2g=h:1")
 		}, `route[0] = "g2g.gossip.v1.Gossip=127.0.0.1:1": service name "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved` + "\n" +
 			`route[1] = "g2g=h:1": service name "g2g": the packages g2g and g2g.* are reserved`},
-		{"route with an invalid name", func(c *Config) { c.Routes = passages("a/B=h:1", "=h:1", "a..B=h:1") },
+		{"route with an invalid name", func(c *Config) { c.Routes = rules("a/B=h:1", "=h:1", "a..B=h:1") },
 			`route[0] = "a/B=h:1": service name "a/B": each part must contain only letters, digits and underscores, and must not start with a digit (a TCP service name can also contain hyphens)` + "\n" +
 				`route[1] = "=h:1": service name has 0 characters, must have 1 to 128` + "\n" +
 				`route[2] = "a..B=h:1": service name "a..B": must not have leading, trailing or consecutive dots`},
-		{"route with an invalid backend", func(c *Config) { c.Routes = passages("a.B=h", "a.C=h:0") },
+		{"route with an invalid backend", func(c *Config) { c.Routes = rules("a.B=h", "a.C=h:0") },
 			`route[0] = "a.B=h": not in host:port format` + "\n" + `route[1] = "a.C=h:0": cannot dial port 0`},
-		{"route twice", func(c *Config) { c.Routes = passages("a.B=h:1", "a.B=h:2") },
+		{"route twice", func(c *Config) { c.Routes = rules("a.B=h:1", "a.B=h:2") },
 			`route[1] = "a.B=h:2": the service already has a route`},
 		{"route that loops", func(c *Config) {
-			c.Routes, c.Forwards = passages("a.B=localhost:1"), passages("a.B=127.0.0.1:1")
+			c.Routes, c.Forwards = rules("a.B=localhost:1"), rules("a.B=127.0.0.1:1")
 		}, `route[0] = "a.B=localhost:1": the backend is one of this node's forwards, which could create a loop`},
 		{"routes many", func(c *Config) {
 			for i := range 65 {
-				c.Routes = append(c.Routes, Passage{Service: fmt.Sprintf("a.B%d", i), Address: "h:1"})
+				c.Routes = append(c.Routes, Rule{Service: fmt.Sprintf("a.B%d", i), Address: "h:1"})
 			}
 		}, "route: too many tables (65); the limit is 64"},
 		{"forward", func(c *Config) {
-			c.Forwards = passages("a.B=127.0.0.1:0", "a.C=127.0.0.1:0", "a.D=[::1]:1", "a.D=127.9.9.9:1")
+			c.Forwards = rules("a.B=127.0.0.1:0", "a.C=127.0.0.1:0", "a.D=[::1]:1", "a.D=127.9.9.9:1")
 		}, ""},
 		{"forward on a public address", func(c *Config) {
-			c.Forwards = passages("a.B=:1", "a.B=0.0.0.0:1", "a.B=10.0.0.1:1", "a.B=example.org:1")
+			c.Forwards = rules("a.B=:1", "a.B=0.0.0.0:1", "a.B=10.0.0.1:1", "a.B=example.org:1")
 		},
 			strings.Join([]string{
 				`forward[0] = "a.B=:1"` + wantForward, `forward[1] = "a.B=0.0.0.0:1"` + wantForward, `forward[2] = "a.B=10.0.0.1:1"` + wantForward,
 				`forward[3] = "a.B=example.org:1": not a loopback address or another IP address`,
 			}, "\n")},
 		{"forward with pick", func(c *Config) {
-			c.Forwards = passages("a.B=127.0.0.1:1?pick=near", "a.C=127.0.0.1:2?pick=order", "a.D=127.0.0.1:3?pick=far")
-			c.Routes = passages("a.B=127.0.0.1:9?pick=near")
+			c.Forwards = rules("a.B=127.0.0.1:1?pick=near", "a.C=127.0.0.1:2?pick=order", "a.D=127.0.0.1:3?pick=far")
+			c.Routes = rules("a.B=127.0.0.1:9?pick=near")
 		}, `route[0] = "a.B=127.0.0.1:9?pick=near": unsupported pick value "near"` + "\n" +
 			`forward[2] = "a.D=127.0.0.1:3?pick=far": pick must be near or order, not "far"`},
 		{"forward with tags", func(c *Config) {
-			c.Forwards = passages("a.B?zone=eu&role=web=127.0.0.1:1", "a.B?zone=us=127.0.0.1:2?pick=order", "a.B?Zone=us=127.0.0.1:3")
-			c.Routes = passages("a.B?zone=eu=127.0.0.1:9")
-			if f := c.Forwards[1]; f != (Passage{Service: "a.B?zone=us", Address: "127.0.0.1:2", Pick: "order"}) {
+			c.Forwards = rules("a.B?zone=eu&role=web=127.0.0.1:1", "a.B?zone=us=127.0.0.1:2?pick=order", "a.B?Zone=us=127.0.0.1:3")
+			c.Routes = rules("a.B?zone=eu=127.0.0.1:9")
+			if f := c.Forwards[1]; f != (Rule{Service: "a.B?zone=us", Address: "127.0.0.1:2", Pick: "order"}) {
 				panic(fmt.Sprint(f))
 			}
 		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": only a forward can select peers by tag` + "\n" +
 			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit`},
-		{"forward with a reserved name", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
+		{"forward with a reserved name", func(c *Config) { c.Forwards = rules("g2g.admin.v1.Admin=127.0.0.1:1") },
 			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are reserved`},
-		{"forward twice", func(c *Config) { c.Forwards = passages("a.B=127.0.0.1:1", "a.B?x=y=127.0.0.1:1") },
+		{"forward twice", func(c *Config) { c.Forwards = rules("a.B=127.0.0.1:1", "a.B?x=y=127.0.0.1:1") },
 			`forward[1] = "a.B?x=y=127.0.0.1:1": another forward already uses this port for the service`},
 		{"everything", func(c *Config) { *c = Config{} }, strings.Join([]string{
 			`name = "": must not be empty` + wantName,
@@ -130,10 +130,10 @@ func TestValidate(t *testing.T) {
 const wantForward = ": not a loopback address, so other hosts could make calls with this node's identity; list the networks that may " +
 	`connect with --source 172.17.0.0/16 or sources = ["172.17.0.0/16"]`
 
-// passages parses routes or forwards in the form that environment variables use.
-func passages(texts ...string) (list []Passage) {
+// rules parses routes or forwards in the form that environment variables use.
+func rules(texts ...string) (list []Rule) {
 	for _, text := range texts {
-		p, _ := parsePassage(text)
+		p, _ := parseRule(text)
 		list = append(list, p)
 	}
 	return list

@@ -96,7 +96,7 @@ func (n *Node) SetQueryHandlers(allow map[string]node.AllowList, h node.QueryHan
 
 // HandlerFailed emits and logs a rate-limited warning of the kind "handler", with more as the log entry's key-value pairs.
 func (n *Node) HandlerFailed(detail string, more ...any) {
-	n.instance().Events.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
+	n.instance().Events.Emit(gossip.Event{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }
 
 // HoldDir makes a node that shuts down keep its data directory locked until release is called, so that the handlers can

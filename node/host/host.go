@@ -34,8 +34,8 @@ type Reloader = admin.Reloader
 // A Setting is one setting of a running node.
 type Setting = admin.Setting
 
-// A Picture is a snapshot of a node's state.
-type Picture = core.Picture
+// A Snapshot is a snapshot of a node's state.
+type Snapshot = core.Snapshot
 
 // Options holds what the command passes to its node. All fields are optional.
 type Options struct {
@@ -113,8 +113,8 @@ func (n *Node) JoinUntil(ctx context.Context, token pki.Token, at string) error 
 	return n.instance().Enroller.JoinUntil(ctx, token, at)
 }
 
-// Picture returns a snapshot of the node's state.
-func (n *Node) Picture(ctx context.Context) (Picture, error) { return n.instance().Picture(ctx) }
+// Snapshot returns a snapshot of the node's state.
+func (n *Node) Snapshot(ctx context.Context) (Snapshot, error) { return n.instance().Snapshot(ctx) }
 
 // DataStat returns the number and size of the samples that the node stores.
 func (n *Node) DataStat(context.Context) (core.DataStat, error) {

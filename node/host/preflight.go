@@ -45,7 +45,7 @@ func Unlisted(cfg config.Config) []core.Unlisted { return services.Unlisted(&cfg
 func IsRestriction(key string) bool { return instance.IsRestriction(key) }
 
 // CheckBackends returns an error if a route leads to the admin socket of dir.
-func CheckBackends(dir string, routes ...config.Passage) error {
+func CheckBackends(dir string, routes ...config.Rule) error {
 	return sockets.CheckBackends(dir, routes...)
 }
 
@@ -54,9 +54,9 @@ func CheckBackends(dir string, routes ...config.Passage) error {
 func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 	// These placeholders take as many bytes on the wire as any time of this century.
 	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32
-	c := view.Contact{
-		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Seeds, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
-		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, LeafEnds: seconds,
+	c := view.MemberRecord{
+		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Seeds: cfg.Seeds, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
+		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, CertificateEnds: seconds,
 		Features: view.Features, Interval: view.DeclaredInterval(cfg.Gossip.Interval), Left: true,
 	}
 	if mode == pki.Server {
@@ -65,7 +65,7 @@ func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 		c.Serves = view.Available(c.Offers)
 		c.OffersRelay = cfg.Relay.Offer
 	}
-	if err := wire.CheckContact(c, depth); err != nil {
+	if err := wire.CheckMemberRecord(c, depth); err != nil {
 		return fmt.Errorf("the member record cannot hold these settings: %w", err)
 	}
 	return nil
@@ -87,7 +87,7 @@ func checkListeners(cfg config.Config, mode pki.Mode) error {
 		}
 
 		// Forwards with the same address share a listener, so only the first of them counts.
-		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) {
+		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Rule) bool { return p.Address == f.Address }) {
 			all = append(all, listener{"the forward for " + f.Name() + " at", f.Address})
 		}
 	}

@@ -80,15 +80,15 @@ func (f *fakeAcceptor) expectOnlyHellos(t *testing.T, n int) {
 
 // honestWelcome returns the welcome that an honest acceptor with the attacker's genesis and chain would send.
 func (a *attacker) honestWelcome() *gossippb.RegisterWelcome {
-	return a.welcomeWith(wire.Envelope(a.contact().Sealed))
+	return a.welcomeWith(wire.Envelope(a.memberRecord().Envelope))
 }
 
 // welcomeWith returns a welcome that carries the given member record.
-func (a *attacker) welcomeWith(contact *gossippb.Envelope) *gossippb.RegisterWelcome {
+func (a *attacker) welcomeWith(record *gossippb.Envelope) *gossippb.RegisterWelcome {
 	nonce := make([]byte, pki.NonceSize)
 	_, _ = rand.Read(nonce)
 	return &gossippb.RegisterWelcome{
-		Protocol: wire.ProtocolVersion, Genesis: a.genesis.Bytes(), Contact: contact, Nonce: nonce, TimeMs: time.Now().UnixMilli(),
+		Protocol: wire.ProtocolVersion, Genesis: a.genesis.Bytes(), Contact: record, Nonce: nonce, TimeMs: time.Now().UnixMilli(),
 	}
 }
 
@@ -102,7 +102,7 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 		n1 := nw.joinServer(1, founder)
 		token := founder.newToken(node.NominateRequest{})
 		nw.settle()
-		memberRecord := wire.Envelope(n1.parts.Self.Contact().Sealed) // public: any Registration port hands it out
+		memberRecord := wire.Envelope(n1.parts.Self.MemberRecord().Envelope) // public: any Registration port hands it out
 		foreigner := nw.foreignFounder(founder)
 		outsider := nw.unauthenticatedAttacker("10.0.9.2", founder)
 		client := nw.admittedAttacker("10.0.9.3", founder, pki.Client)
@@ -110,12 +110,12 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 		joiner := nw.startUnjoined(2)
 		rootAdmission := joiner.rootChain(founder.founderKey(), founder.genesis())
 		for _, c := range []struct {
-			what    string
-			who     *attacker
-			leaf    func(a *attacker) // replaces the attacker's certificate; optional
-			welcome func(a *attacker) *gossippb.RegisterWelcome
-			hellos  int // that Join sends: 0 if it already rejects the TLS handshake
-			reason  string
+			what        string
+			who         *attacker
+			certificate func(a *attacker) // replaces the attacker's certificate; optional
+			welcome     func(a *attacker) *gossippb.RegisterWelcome
+			hellos      int // that Join sends: 0 if it already rejects the TLS handshake
+			reason      string
 		}{
 			{"without a network", outsider, withoutNetwork, (*attacker).honestWelcome, 0, "is a member of another network"},
 			{"of another network", foreigner, nil, (*attacker).honestWelcome, 0, "is a member of another network"},
@@ -140,8 +140,8 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 			{"with no welcome", server, nil, func(*attacker) *gossippb.RegisterWelcome { return nil }, 1, "read welcome: the remote node chose protocol version 0"},
 		} {
 			t.Log(c.what)
-			if c.leaf != nil {
-				c.leaf(c.who)
+			if c.certificate != nil {
+				c.certificate(c.who)
 			}
 			fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome { return c.welcome(c.who) }}
 			at := c.who.serve(fake)
@@ -191,11 +191,11 @@ func (nw *testNetwork) foreignFounder(of *testNode) *attacker {
 
 // mintFor gives the attacker a certificate that names the given network and chain. Anyone can put any values there.
 func (a *attacker) mintFor(network pki.NetworkID, chain pki.Chain) {
-	leaf, err := pki.MintLeaf(rand.Reader, a.identity, network, chain, 1, time.Now(), time.Hour)
+	cert, err := pki.MintCertificate(rand.Reader, a.identity, network, chain, 1, time.Now(), time.Hour)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	a.leaf.Store(leaf)
+	a.certificate.Store(cert)
 }
 
 // withoutNetwork gives the attacker a certificate that names no network and has no chain.
@@ -212,8 +212,8 @@ func withNetworkOf(victim *testNode, a *attacker) func(*attacker) {
 }
 
 // sendingRecord returns a function that builds an attacker's welcome with the given member record.
-func sendingRecord(contact *gossippb.Envelope) func(*attacker) *gossippb.RegisterWelcome {
-	return func(a *attacker) *gossippb.RegisterWelcome { return a.welcomeWith(contact) }
+func sendingRecord(record *gossippb.Envelope) func(*attacker) *gossippb.RegisterWelcome {
+	return func(a *attacker) *gossippb.RegisterWelcome { return a.welcomeWith(record) }
 }
 
 // forged returns a copy of e with one bit of its signature flipped.

@@ -54,7 +54,7 @@ var modelRemovals = map[string]func(*removalModel) modelRemoval{
 	}),
 	"evict and keep others": withDelegate(func(m *removalModel) modelRemoval {
 		return modelRemoval{victims: []*removalMember{m.delegate}, evicts: true, apply: func() {
-			m.rule(gossip.RuleRequest{Peer: m.delegate.id, KeepOthers: true, Force: true})
+			m.rule(gossip.RevocationRequest{Peer: m.delegate.id, KeepOthers: true, Force: true})
 			m.delegate.evicted = true
 		}}
 	}),
@@ -122,8 +122,8 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 }
 
 // rule evicts or vouches on the first member.
-func (m *removalModel) rule(req gossip.RuleRequest) core.RevocationResult {
-	done, err := m.first.parts.Admin().Rule(m.t.Context(), core.RevocationRequest{RuleRequest: req})
+func (m *removalModel) rule(req gossip.RevocationRequest) core.RevocationResult {
+	done, err := m.first.parts.Admin().ApplyRevocation(m.t.Context(), core.RevocationRequest{RevocationRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
 	testutil.NoError(m.t, unlessApplied(err))
 	return done
@@ -135,7 +135,7 @@ func (m *removalModel) reinstate(x *removalMember) (warnings []string) {
 		return nil
 	}
 	x.evicted = false
-	return m.rule(gossip.RuleRequest{Peer: x.id, Vouch: true}).Warnings
+	return m.rule(gossip.RevocationRequest{Peer: x.id, Vouch: true}).Warnings
 }
 
 // give reinstates x if it is evicted, grants it the role if it lacks it, and returns x. A member that had the role when
@@ -150,7 +150,7 @@ func (m *removalModel) give(x *removalMember) *removalMember {
 
 // evict evicts members[0], and records that all of members are evicted. The others must be descendants of members[0].
 func (m *removalModel) evict(members ...*removalMember) {
-	m.rule(gossip.RuleRequest{Peer: members[0].id})
+	m.rule(gossip.RevocationRequest{Peer: members[0].id})
 	for _, x := range members {
 		x.evicted = true
 	}

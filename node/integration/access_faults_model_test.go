@@ -277,7 +277,7 @@ func (m *removalModel) padGrants() {
 	testutil.NoError(m.t, m.first.parts.Loop.Durably(m.t.Context(), m.first.parts.Loop.Do, func(now time.Time, machine *gossip.Machine) error {
 		grants := make([]pki.Grant, 100)
 		for i := range grants {
-			grants[i] = pki.Grant{Token: pki.TokenID{1, byte(i)}, Version: pki.Ruling{}.Next(now), Roles: roleSet(names...), MayGrant: roleSet(names...)}
+			grants[i] = pki.Grant{Token: pki.TokenID{1, byte(i)}, Version: pki.Revocation{}.Next(now), Roles: roleSet(names...), MayGrant: roleSet(names...)}
 		}
 		return machine.SignGrants(now, grants...)
 	}))

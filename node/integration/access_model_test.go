@@ -31,8 +31,8 @@ type modelMember struct {
 	modelLists
 	id      pki.ID
 	chain   pki.Chain
-	stolen  *pki.Leaf // a certificate with its key, for calls in the member's name
-	backup  string    // a copy of its data directory from its first stop; empty before that
+	stolen  *pki.Certificate // a certificate with its key, for calls in the member's name
+	backup  string           // a copy of its data directory from its first stop; empty before that
 	running bool
 }
 
@@ -115,7 +115,7 @@ func (m *accessModel) age() {
 	retired := m.joinRoot(100, m.founder, first.testNode, m.withRules)
 	m.advance(5 * time.Second)
 	retired.fillTables(smallTable)
-	req := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: retired.ID()}}
+	req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: retired.ID()}}
 	retired.stop()
 	testutil.Must(operatorAt{first.testNode, m.founder}.rule(context.Background(), req))
 }
@@ -159,7 +159,7 @@ func (m *accessModel) note(format string, args ...any) {
 // role.
 func (m *accessModel) enroll(tn *testNode) {
 	m.members = append(m.members, &modelMember{
-		testNode: tn, id: tn.ID(), chain: tn.parts.Self.Member().Chain(), stolen: tn.parts.Self.Leaf(), running: true,
+		testNode: tn, id: tn.ID(), chain: tn.parts.Self.Member().Chain(), stolen: tn.parts.Self.Certificate(), running: true,
 		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{tn.name}},
 	})
 	if x := m.members[len(m.members)-1]; len(m.members)%2 == 1 && x.chain.Mode() == pki.Server {
@@ -185,7 +185,7 @@ func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
 // verify checks a chain against the first member's revocation records. It returns when the chain's access ends, and
 // whether it has access.
 func (m *accessModel) verify(c pki.Chain) (ends int64, ok bool) {
-	ends, err := m.members[0].parts.Self.Trust().Rulings.Judge(c)
+	ends, err := m.members[0].parts.Self.Trust().Revocations.Judge(c)
 	return ends, err == nil
 }
 
@@ -310,9 +310,9 @@ func (m *accessModel) settleDown() {
 			s := x.gossipSnapshot()
 			// A member is unsettled if it is cut off, if its records differ from the root's, if it is behind NAT without
 			// a relay, or if it is a server and it and the root do not see each other alive.
-			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.gossipSnapshot().Rulings) ||
+			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Revocations) != fmt.Sprint(root.gossipSnapshot().Revocations) ||
 				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
-				len(x.cfg.Gossip.Advertise) > 0 && len(x.parts.Self.Contact().Relays) == 0 ||
+				len(x.cfg.Gossip.Advertise) > 0 && len(x.parts.Self.MemberRecord().Relays) == 0 ||
 				x.chain.Mode() == pki.Server && (!seesAlive(root.testNode, x.testNode) || !seesAlive(x.testNode, root.testNode))
 		})
 		if len(unsettled) == 0 {
@@ -323,17 +323,17 @@ func (m *accessModel) settleDown() {
 	for _, x := range unsettled {
 		s := x.gossipSnapshot()
 		m.t.Errorf("%s did not converge: evicted %q, isolated %t, %d revocation records",
-			x.name, s.Evicted, s.Isolated, len(s.Rulings))
+			x.name, s.Evicted, s.Isolated, len(s.Revocations))
 	}
 }
 
 // randomRequest returns a request that evicts the target, revokes its token, or vouches for it.
-func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
-	req := gossip.RuleRequest{Peer: target.id, KeepOthers: m.random.IntN(2) == 0}
+func (m *accessModel) randomRequest(target *modelMember) gossip.RevocationRequest {
+	req := gossip.RevocationRequest{Peer: target.id, KeepOthers: m.random.IntN(2) == 0}
 	token, _ := target.chain.Token(target.chain.Depth() - 1)
 	// A target without access usually gets a vouch.
 	if _, ok := m.verify(target.chain); !ok && m.random.IntN(4) > 0 {
-		return gossip.RuleRequest{Peer: target.id, Vouch: true}
+		return gossip.RevocationRequest{Peer: target.id, Vouch: true}
 	}
 	if m.random.IntN(3) == 0 && !token.IsZero() {
 		req.Peer, req.Token = pki.ID{}, token.String()
@@ -354,13 +354,13 @@ func (m *accessModel) change(target *modelMember) {
 	for _, x := range m.members {
 		chains = append(chains, x.chain)
 	}
-	recordsBefore := m.members[0].parts.Self.Trust().Rulings
+	recordsBefore := m.members[0].parts.Self.Trust().Revocations
 	withoutRole := m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := m.at(operator).rule
-	preview, err := rule(context.Background(), core.RevocationRequest{RuleRequest: req, DryRun: true})
+	preview, err := rule(context.Background(), core.RevocationRequest{RevocationRequest: req, DryRun: true})
 	var done core.RevocationResult
 	if err == nil {
-		done, err = rule(context.Background(), core.RevocationRequest{RuleRequest: req})
+		done, err = rule(context.Background(), core.RevocationRequest{RevocationRequest: req})
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
 	err = unlessApplied(err)

@@ -123,7 +123,7 @@ func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
 	testutil.NoError(m.t, x.parts.Enroller.UseToken(context.Background(), token.Reveal(), ""))
 	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)
-	x.chain, x.stolen = x.parts.Self.Member().Chain(), x.parts.Self.Leaf()
+	x.chain, x.stolen = x.parts.Self.Member().Chain(), x.parts.Self.Certificate()
 	x.backup = ""
 }
 

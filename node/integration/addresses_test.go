@@ -37,7 +37,7 @@ func TestTwoAddresses(t *testing.T) {
 		took := nw.waitForAlivePeers(time.Second, nodes, 2)
 		t.Logf("all nodes see each other after %s", took)
 		nw.waitFor(5*time.Second, "a peer holds both addresses", func() bool {
-			p, err := n1.Picture(context.Background())
+			p, err := n1.Snapshot(context.Background())
 			return err == nil && len(peerNamed(p, "n2").Addresses) == 2
 		})
 		nw.advance(10 * time.Second)
@@ -54,7 +54,7 @@ func TestTwoAddresses(t *testing.T) {
 		t.Logf("the first application call took %s", time.Since(began))
 		nw.advance(time.Minute)
 		for _, x := range nodes {
-			p, err := x.Picture(context.Background())
+			p, err := x.Snapshot(context.Background())
 			if err != nil {
 				t.Fatal(err)
 			}

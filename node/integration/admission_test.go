@@ -105,8 +105,8 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), ObservedAddress: "not an address"}, nil
 			},
 			func() (*gossippb.RegisterAdmitted, error) {
-				contact := forged(wire.Envelope(n1.parts.Self.Contact().Sealed))
-				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
+				record := forged(wire.Envelope(n1.parts.Self.MemberRecord().Envelope))
+				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), Contacts: []*gossippb.Envelope{record}}, nil
 			},
 		} {
 			fake := &fakeAcceptor{welcome: mallory.honestWelcome}

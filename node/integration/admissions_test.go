@@ -114,7 +114,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
-			revoke := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
+			revoke := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: parsed(t, standingToken).ID().String(),
 				KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
@@ -122,12 +122,12 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 
 			// The root reaches no peer, so revoking the token needs Force.
-			if _, err := root.parts.Admin().Rule(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
+			if _, err := root.parts.Admin().ApplyRevocation(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
-			if ruled := testutil.Must(root.parts.Admin().Rule(ctx, revoke)); len(ruled.Warnings) != 2 {
-				t.Errorf("forced revocation: got warnings %q, want 2", ruled.Warnings)
+			if result := testutil.Must(root.parts.Admin().ApplyRevocation(ctx, revoke)); len(result.Warnings) != 2 {
+				t.Errorf("forced revocation: got warnings %q, want 2", result.Warnings)
 			}
 			if testutil.Must(root.parts.Admin().Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
@@ -155,9 +155,9 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, node.ErrRefused) {
 			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
-		byFounderKey := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
+		byFounderKey := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
-			if _, err := nodes[1].parts.Admin().Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
+			if _, err := nodes[1].parts.Admin().ApplyRevocation(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
 			}
 		}
@@ -177,17 +177,17 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nodes := []*testNode{root, target, child, stolen}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
-		rule := root.parts.Admin().Rule
-		plan := testutil.Must(rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
+		rule := root.parts.Admin().ApplyRevocation
+		plan := testutil.Must(rule(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
-		for _, r := range plan.Rulings {
-			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
+		for _, r := range plan.Revocations {
+			signed = append(signed, testutil.Must(r.Sign(root.founderKey(), plan.Network)).AppendBinary(nil))
 		}
-		if _, err := rule(ctx, core.RevocationRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := rule(ctx, core.RevocationRequest{Signed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("submitting only part of the plan: got %v, want ErrNotAbove", err)
 		}
-		testutil.Must(rule(ctx, core.RevocationRequest{Sealed: signed}))
+		testutil.Must(rule(ctx, core.RevocationRequest{Signed: signed}))
 		nw.advance(time.Second)
 		stolen.expectRefusedBy("evicted by the founder key", root, child)
 		stopAll(nodes)
@@ -211,7 +211,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(root.parts.Admin().Rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Admin().ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 
@@ -243,8 +243,8 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 
 		// The evicted identity admits itself with a standing token of the root, and calls the root.
 		chain := testutil.Must(parsed(t, root.newStandingToken(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
-		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
-		caller := thief{root.parts.Self, leaf}
+		cert := testutil.Must(pki.MintCertificate(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
+		caller := thief{root.parts.Self, cert}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
 		defer pool.Close()
 		testutil.NoError(t, caller.call(root, pool))

@@ -33,7 +33,7 @@ const (
 // withRoute adds a route that every member may use.
 func withRoute(service, protocol, backend string) func(*testNode) {
 	return func(tn *testNode) {
-		tn.cfg.Routes = append(tn.cfg.Routes, config.Passage{Service: service, Protocol: protocol, Address: backend, Allow: node.Allow("*")})
+		tn.cfg.Routes = append(tn.cfg.Routes, config.Rule{Service: service, Protocol: protocol, Address: backend, Allow: node.Allow("*")})
 	}
 }
 
@@ -41,14 +41,14 @@ func withRoute(service, protocol, backend string) func(*testNode) {
 func withForward(service, protocol string) func(*testNode) {
 	return func(tn *testNode) {
 		local(tn)
-		tn.cfg.Forwards = append(tn.cfg.Forwards, config.Passage{Service: service, Protocol: protocol, Address: anyPort, Allow: node.Allow("*")})
+		tn.cfg.Forwards = append(tn.cfg.Forwards, config.Rule{Service: service, Protocol: protocol, Address: anyPort, Allow: node.Allow("*")})
 	}
 }
 
 // withBalance sets the balancing mode of the rules that the node has so far.
 func withBalance(mode string) func(*testNode) {
 	return func(tn *testNode) {
-		for _, rules := range [][]config.Passage{tn.cfg.Routes, tn.cfg.Forwards} {
+		for _, rules := range [][]config.Rule{tn.cfg.Routes, tn.cfg.Forwards} {
 			for i := range rules {
 				rules[i].Balance = mode
 			}
@@ -298,7 +298,7 @@ func TestApplicationLeavesCompressionAlone(t *testing.T) {
 				m := marker{name, new(atomic.Int32)}
 				b := &backend{options: []grpc.ServerOption{grpc.RPCCompressor(markWriter{m}), grpc.RPCDecompressor(markReader{m})}}
 				runApplication(t, mode, b, func(p *proxyFixture) {
-					p.far.changeRules(func(rule *config.Passage) { rule.NoHealthCheck = true }) // the node could not read the answer
+					p.far.changeRules(func(rule *config.Rule) { rule.NoHealthCheck = true }) // the node could not read the answer
 					p.settle()
 					conn := p.dialForward(p.own.Info().Forwards[0], grpc.WithCompressor(markWriter{m}), grpc.WithDecompressor(markReader{m}))
 					defer conn.Close()

@@ -22,19 +22,19 @@ import (
 // attacker speaks the protocol directly, with whatever identity, chain and certificate the test gives it. It implements
 // transport.Source.
 type attacker struct {
-	nw       *testNetwork
-	identity *pki.Identity
-	genesis  pki.Genesis // of the network under attack: anybody can read it at a Registration port
-	chain    pki.Chain   // zero if it is not a member
-	host     *memnet.Host
-	leaf     atomic.Pointer[pki.Leaf]
-	registry *transport.Registry
-	pool     *transport.Pool
+	nw          *testNetwork
+	identity    *pki.Identity
+	genesis     pki.Genesis // of the network under attack: anybody can read it at a Registration port
+	chain       pki.Chain   // zero if it is not a member
+	host        *memnet.Host
+	certificate atomic.Pointer[pki.Certificate]
+	registry    *transport.Registry
+	pool        *transport.Pool
 }
 
-func (a *attacker) Leaf() *pki.Leaf   { return a.leaf.Load() }
-func (a *attacker) Trust() *pki.Trust { return &pki.Trust{Genesis: a.genesis} }
-func (a *attacker) ID() pki.ID        { return a.identity.ID() }
+func (a *attacker) Certificate() *pki.Certificate { return a.certificate.Load() }
+func (a *attacker) Trust() *pki.Trust             { return &pki.Trust{Genesis: a.genesis} }
+func (a *attacker) ID() pki.ID                    { return a.identity.ID() }
 
 // unauthenticatedAttacker returns an attacker that has an identity and knows the network, but is not a member. Its
 // certificate names the network, as anyone's can.
@@ -71,11 +71,11 @@ func (nw *testNetwork) root(of *testNode) (*pki.Identity, pki.Chain) {
 // mint gives the attacker a new, honest certificate with the given epoch and lifetime.
 func (a *attacker) mint(epoch uint64, life time.Duration) {
 	a.nw.t.Helper()
-	leaf, err := pki.MintLeaf(rand.Reader, a.identity, a.genesis.Network(), a.chain, epoch, time.Now(), life)
+	cert, err := pki.MintCertificate(rand.Reader, a.identity, a.genesis.Network(), a.chain, epoch, time.Now(), life)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	a.leaf.Store(leaf)
+	a.certificate.Store(cert)
 }
 
 // to returns a connection to the victim's Gossip port.
@@ -93,11 +93,11 @@ func (a *attacker) gossip(victim *testNode) gossippb.GossipClient {
 	return gossippb.NewGossipClient(a.to(victim))
 }
 
-// contact returns a member record signed by the attacker. The change functions may modify it in any way that
-// wire.SealContact accepts.
-func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
+// memberRecord returns a member record signed by the attacker. The change functions may modify it in any way that
+// wire.SignMemberRecord accepts.
+func (a *attacker) memberRecord(change ...func(*view.MemberRecord)) *view.MemberRecord {
 	a.nw.t.Helper()
-	c := view.Contact{
+	c := view.MemberRecord{
 		Name: "mallory", Mode: pki.Server, Sequence: uint64(time.Now().UnixMilli()), NotAfter: time.Now().Add(time.Hour).Unix(),
 		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: a.chain, Features: view.Features,
 	}
@@ -107,7 +107,7 @@ func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
 	for _, f := range change {
 		f(&c)
 	}
-	out, err := wire.SealContact(a.identity, a.genesis.Network(), c)
+	out, err := wire.SignMemberRecord(a.identity, a.genesis.Network(), c)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
@@ -196,18 +196,18 @@ func (r registration) sendClaim(c *gossippb.RegisterClaim) error {
 }
 
 // claim returns a claim that is bound to this connection, and signed with the token and the attacker's identity.
-func (r registration) claim(a *attacker, token pki.Token, contact *view.Contact) *gossippb.RegisterClaim {
+func (r registration) claim(a *attacker, token pki.Token, record *view.MemberRecord) *gossippb.RegisterClaim {
 	a.nw.t.Helper()
 	acceptor, err := pki.KeyFrom(r.welcome.GetContact().GetKey())
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	binding := wire.Bind(a.genesis.Network(), acceptor.ID(), r.exporter, [pki.NonceSize]byte(r.welcome.GetNonce()), token.ID(), contact)
-	tokenSeal, identitySeal, err := token.Claim(a.identity, binding)
+	binding := wire.Bind(a.genesis.Network(), acceptor.ID(), r.exporter, [pki.NonceSize]byte(r.welcome.GetNonce()), token.ID(), record)
+	tokenSignature, identitySignature, err := token.Claim(a.identity, binding)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
 	return wire.EncodeRegisterClaim(pki.Claim{
-		Binding: binding, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: a.identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal,
-	}, contact, token)
+		Binding: binding, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: a.identity.Key(), TokenSignature: tokenSignature, IdentitySignature: identitySignature,
+	}, record, token)
 }

@@ -32,7 +32,7 @@ func TestCallsWaitForTheFirstCheck(t *testing.T) {
 				before := len(p.backend.all())
 
 				p.backend.health.SetServingStatus("", state)
-				p.far.changeRules(func(rule *config.Passage) { rule.Balance = config.BalanceConnection }) // replaces the route
+				p.far.changeRules(func(rule *config.Rule) { rule.Balance = config.BalanceConnection }) // replaces the route
 				for range 4 {
 					p.expectCall(p.conn, want)
 				}

@@ -49,7 +49,7 @@ type replica struct {
 // configure gives a node a route to the replica.
 func (r *replica) configure(tn *testNode) {
 	const address = "127.0.0.1:9000"
-	tn.cfg.Routes = []config.Passage{{Service: "db", Protocol: config.ProtocolTCP, Address: address, Allow: config.Allow("*")}}
+	tn.cfg.Routes = []config.Rule{{Service: "db", Protocol: config.ProtocolTCP, Address: address, Allow: config.Allow("*")}}
 	tn.editOptions = func(o *instance.Options) { o.Listeners = r.table }
 	dialing(address, func(ctx context.Context, _ func() (net.Conn, error)) (net.Conn, error) { return r.connect(ctx) })(tn)
 }
@@ -99,7 +99,7 @@ func runReplicas(t *testing.T, n int, at placement, f func(s *replicaSet), optio
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		s := &replicaSet{testNetwork: nw}
 		s.caller = nw.startFounder(local, func(tn *testNode) {
-			tn.cfg.Forwards = []config.Passage{{Service: "db", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
+			tn.cfg.Forwards = []config.Rule{{Service: "db", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 		})
 		nodes := []*testNode{s.caller}
 		defer func() { stopAll(nodes) }()

@@ -184,7 +184,7 @@ func TestBackupHasPendingChanges(t *testing.T) {
 			hasName := slices.ContainsFunc(admitted.Records, func(r records.Admission) bool {
 				return r.Chain.Subject().ID() == id && r.Name == name
 			})
-			hasAddress := slices.ContainsFunc(saved.Reserve, func(a gossip.Address) bool { return a.ID == id })
+			hasAddress := slices.ContainsFunc(saved.AddressCache, func(a gossip.Address) bool { return a.ID == id })
 			if !hasName || !hasAddress {
 				t.Errorf("%s: got its admission and name %t and its address %t, want both", name, hasName, hasAddress)
 			}

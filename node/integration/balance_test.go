@@ -82,7 +82,7 @@ func runWorkers(t *testing.T, f func(*workers)) {
 			stops = append(stops, server.Stop)
 			nodes = append(nodes, nw.joinServer(1+i, nodes[0], func(tn *testNode) {
 				m.move(tn, i/2*2) // region 0 or 2
-				tn.cfg.Routes = []config.Passage{{Service: backendName, Address: l.Addr().String(), NoHealthCheck: true, Balance: config.BalanceConnection, Allow: config.Allow("*")}}
+				tn.cfg.Routes = []config.Rule{{Service: backendName, Address: l.Addr().String(), NoHealthCheck: true, Balance: config.BalanceConnection, Allow: config.Allow("*")}}
 			}))
 			go w.accept(testutil.Must(nodes[1+i].Listen("pool", node.Allow("*"))))
 		}

@@ -46,8 +46,8 @@ func (tn *testNode) loadLarge(n int) {
 }
 
 // replication returns a snapshot in which only the replication fields are set.
-func (tn *testNode) replication() core.Picture {
-	p := core.Picture{Now: time.Now()}
+func (tn *testNode) replication() core.Snapshot {
+	p := core.Snapshot{Now: time.Now()}
 	tn.parts.Replicator.Describe(&p)
 	return p
 }

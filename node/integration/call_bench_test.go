@@ -160,10 +160,10 @@ func benchWays(b *testing.B) []benchWay {
 	backend := benchServer(b, plaintext)
 	withOwnService := instance.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
 	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
-		c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: config.Allow("*")}}
+		c.Routes = []config.Rule{{Service: benchRouted, Address: backend, Allow: config.Allow("*")}}
 	})
 	near := benchNode(b, "near", instance.Options{}, func(c *config.Config) {
-		c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
+		c.Forwards = []config.Rule{{Service: benchRouted, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 	})
 	token, _, err := far.Nominate(context.Background(), node.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1})
 	if err != nil {
@@ -353,10 +353,10 @@ func BenchmarkRoleCheck(b *testing.B) {
 	// way starts a pair of nodes whose route allows callers, and whose forward allows providers.
 	way := func(callers, providers string) benchWay {
 		far := benchNode(b, "far", instance.Options{}, func(c *config.Config) {
-			c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: node.Allow(callers)}}
+			c.Routes = []config.Rule{{Service: benchRouted, Address: backend, Allow: node.Allow(callers)}}
 		})
 		near := benchNode(b, "near", instance.Options{}, func(c *config.Config) {
-			c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: node.Allow(providers)}}
+			c.Forwards = []config.Rule{{Service: benchRouted, Address: "127.0.0.1:0", Allow: node.Allow(providers)}}
 		})
 		request := node.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1}
 		if callers != config.AnyMember {

@@ -166,12 +166,12 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 				t.Errorf("got the errors %+v, want %+v", recent, want)
 			}
 			for _, tn := range []*testNode{p.own, p.far} {
-				picture := tn.adminSnapshot()
+				snapshot := tn.adminSnapshot()
 				want := []core.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
-				if got := picture.ServiceStats[0].Methods; !slices.Equal(got, want) {
+				if got := snapshot.ServiceStats[0].Methods; !slices.Equal(got, want) {
 					t.Errorf("%s: got the methods %+v, want %+v", tn.name, got, want)
 				}
-				if rule := slices.Concat(picture.Routes, picture.Forwards)[0]; !rule.MostlyErrors {
+				if rule := slices.Concat(snapshot.Routes, snapshot.Forwards)[0]; !rule.MostlyErrors {
 					t.Errorf("%s: got %+v, want MostlyErrors", tn.name, rule)
 				}
 			}
@@ -258,7 +258,7 @@ func TestPortWithOnlyUnknownCallsFailsItsCheck(t *testing.T) {
 // If only its tags keep a forward from the providers, both the check and the calls say so.
 func TestMissingTagsAreNamed(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		p.own.changeRules(func(rule *config.Passage) { rule.Service += "?name=n0" })
+		p.own.changeRules(func(rule *config.Rule) { rule.Service += "?name=n0" })
 		conn := p.dialForward(p.own.Info().Forwards[0])
 		defer conn.Close()
 		_, err := ask(context.Background(), conn, say, "hello")
@@ -277,11 +277,11 @@ func TestStagingIsNotBlamedForProduction(t *testing.T) {
 		production := new(backend)
 		production.open(p.testNetwork, "127.0.0.1:0")
 		prod := p.joinServer(2, p.far, routing(production), func(tn *testNode) { tn.cfg.Tags = []string{"env=prod"} })
-		p.far.changeRules(func(rule *config.Passage) { rule.Protocol, rule.Allow = config.ProtocolTCP, config.Allow("*") })
+		p.far.changeRules(func(rule *config.Rule) { rule.Protocol, rule.Allow = config.ProtocolTCP, config.Allow("*") })
 		p.settle()
 		p.own.expectChecks(selector, "") // without a forward, the test takes its protocol from the providers
 
-		p.own.changeRules(func(rule *config.Passage) { rule.Service = selector })
+		p.own.changeRules(func(rule *config.Rule) { rule.Service = selector })
 		conn := p.dialForward(p.own.Info().Forwards[0])
 		defer conn.Close()
 		expectHint := func(hint string) {

@@ -16,7 +16,7 @@ func TestCheckOfOpenConnection(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
 		b := d.backend()
 		defer b.close()
-		d.db.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at, Allow: config.Allow("*")}}
+		d.db.cfg.Routes = []config.Rule{{Service: backendName, Address: b.at, Allow: config.Allow("*")}}
 		d.db.reload(d.db.cfg)
 		forwarding(d.laptop)
 		d.laptop.reload(d.laptop.cfg)

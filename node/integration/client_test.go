@@ -114,7 +114,7 @@ func TestClientModeMember(t *testing.T) {
 		}
 		nw.advance(time.Minute)
 		for _, server := range servers {
-			p, err := server.Picture(context.Background())
+			p, err := server.Snapshot(context.Background())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -35,7 +35,7 @@ func (tn *testNode) admitLaptop(i int) pki.Chain {
 // grantsWeb reports whether this node treats the owner of a chain as a member with the role "web".
 func (tn *testNode) grantsWeb(c pki.Chain) (granted bool) {
 	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(_ time.Time, m *gossip.Machine) {
-		_, evicted := m.Trust().Rulings.Judge(c)
+		_, evicted := m.Trust().Revocations.Judge(c)
 		granted = evicted == nil && m.Roles().Of(c).Roles == roleSet("web")
 	}))
 	return granted
@@ -43,7 +43,7 @@ func (tn *testNode) grantsWeb(c pki.Chain) (granted bool) {
 
 // retire evicts a member and keeps its descendants.
 func (o operatorAt) retire(id pki.ID) error {
-	_, err := o.rule(o.nw.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+	_, err := o.rule(o.nw.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true}})
 	return err
 }
 
@@ -82,8 +82,8 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 				if withKey {
 					operator.founder = root.founderKey()
 				}
-				rule := func(req gossip.RuleRequest) error {
-					_, err := operator.rule(nw.t.Context(), core.RevocationRequest{RuleRequest: req})
+				rule := func(req gossip.RevocationRequest) error {
+					_, err := operator.rule(nw.t.Context(), core.RevocationRequest{RevocationRequest: req})
 					return err
 				}
 				setRoles := func(req access.RoleRequest) error {
@@ -92,8 +92,8 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 				}
 				remove := func() []error {
 					return []error{
-						rule(gossip.RuleRequest{Peer: evicted.Subject().ID()}),
-						rule(gossip.RuleRequest{Token: standing.ID().String(), KeepOthers: true}),
+						rule(gossip.RevocationRequest{Peer: evicted.Subject().ID()}),
+						rule(gossip.RevocationRequest{Token: standing.ID().String(), KeepOthers: true}),
 						setRoles(access.RoleRequest{Peer: demoted.Subject().ID()}),
 					}
 				}
@@ -102,7 +102,7 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 
 				// These take nothing away that another server would have to know.
 				testutil.NoError(t, setRoles(access.RoleRequest{Peer: dbID, Roles: roleSet("db"), KeepMayGrant: true}))
-				testutil.NoError(t, rule(gossip.RuleRequest{Token: ordinary.ID().String(), KeepOthers: true}))
+				testutil.NoError(t, rule(gossip.RevocationRequest{Token: ordinary.ID().String(), KeepOthers: true}))
 
 				for range 2 {
 					for _, err := range remove() {
@@ -306,11 +306,11 @@ func (tn *testNode) quietly(f func(now time.Time, m *gossip.Machine)) {
 func (tn *testNode) removeQuietly(evicted, demoted pki.Chain) (removals gossip.Records) {
 	key, network := tn.parts.Self.Identity, tn.genesis().Network()
 	tn.quietly(func(now time.Time, m *gossip.Machine) {
-		eviction := pki.Ruling{Sealer: key.Key(), Node: evicted.Subject().ID(), Out: true, Version: pki.Ruling{}.Next(now)}
+		eviction := pki.Revocation{Signer: key.Key(), Node: evicted.Subject().ID(), Out: true, Version: pki.Revocation{}.Next(now)}
 		grant := pki.Grant{Signer: key.Key(), Chain: demoted.Hash(), Version: eviction.Version}
-		testutil.NoError(tn.nw.t, m.Rule(now, testutil.Must(eviction.Seal(key, network))))
+		testutil.NoError(tn.nw.t, m.ApplyRevocation(now, testutil.Must(eviction.Sign(key, network))))
 		testutil.NoError(tn.nw.t, m.SignGrants(now, grant))
-		removals = m.Stored([]pki.Ruling{eviction}, []pki.Grant{grant})
+		removals = m.Stored([]pki.Revocation{eviction}, []pki.Grant{grant})
 	})
 	return removals
 }
@@ -335,8 +335,8 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 					})
 				}
 
-				plan := testutil.Must(root.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{
-					RuleRequest: gossip.RuleRequest{Peer: signerID, KeepOthers: true},
+				plan := testutil.Must(root.parts.Admin().ApplyRevocation(nw.t.Context(), core.RevocationRequest{
+					RevocationRequest: gossip.RevocationRequest{Peer: signerID, KeepOthers: true},
 				}))
 				nw.settle()
 				if root.grantsWeb(evicted) || root.grantsWeb(demoted) {
@@ -373,7 +373,7 @@ func TestRetirementBeyondTheView(t *testing.T) {
 		// With views this small, a lookup sometimes misses the target. The retirement must then fail.
 		running.removeQuietly(evicted, demoted)
 		err := operatorAt{testNode: root}.retire(running.ID())
-		if _, denied := root.parts.Self.Trust().Rulings.Judge(evicted); denied == nil && !errors.Is(err, node.ErrUnreachable) {
+		if _, denied := root.parts.Self.Trust().Revocations.Judge(evicted); denied == nil && !errors.Is(err, node.ErrUnreachable) {
 			t.Errorf("the retirement has undone an eviction, and returned %v", err)
 		}
 

@@ -20,7 +20,7 @@ import (
 // diagnosis returns the kinds of the node's findings, and whether the node is ready.
 func (tn *testNode) diagnosis() (kinds []health.Kind, ready bool) {
 	tn.nw.t.Helper()
-	p, err := tn.Picture(context.Background())
+	p, err := tn.Snapshot(context.Background())
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 			nw.advance(time.Second)
 		}
 		appAsSeenByRoot := func() gossip.Peer {
-			peers := testutil.Must(root.Picture(context.Background())).Gossip.Peers
+			peers := testutil.Must(root.Snapshot(context.Background())).Gossip.Peers
 			return peers[slices.IndexFunc(peers, func(p gossip.Peer) bool { return p.ID == app.ID() })]
 		}
 		// The application publishes nothing from here on, so its node stalls.

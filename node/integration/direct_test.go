@@ -112,7 +112,7 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 		if paths := d.db.adminSnapshot().Relaying.Paths; paths["direct"] < 2 || paths["failed"]+paths["unsupported"] > 0 {
 			t.Errorf("got path counts %v, want at least 2 direct, and none failed or unsupported", paths)
 		}
-		if rtt := d.laptop.peer(d.db.ID()).Path.Distance; rtt != 10*time.Millisecond {
+		if rtt := d.laptop.peer(d.db.ID()).Path.RTT; rtt != 10*time.Millisecond {
 			t.Errorf("RTT: got %s, want 10ms", rtt)
 		}
 

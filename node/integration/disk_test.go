@@ -118,15 +118,15 @@ func (tn *testNode) expectSavedBeforeSent(id pki.ID, peers ...*testNode) {
 	saved := tn.savedCounters()
 	for _, peer := range peers {
 		if listed := peer.peer(id); listed != nil {
-			sent := listed.Contact
+			sent := listed.MemberRecord
 			if sent.Sequence > saved.Sequence || sent.Incarnation > saved.Incarnation || sent.Epoch > saved.Epoch ||
 				sent.MinEpoch > saved.MinEpoch {
 				tn.nw.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d, but the node saved only %+v",
 					peer.name, sent.Sequence, sent.Incarnation, sent.Epoch, sent.MinEpoch, saved)
 			}
 		}
-		if leaf, ok := peer.parts.Self.Member().Registry.Leaf(id); ok && leaf.Epoch > saved.Epoch {
-			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", peer.name, leaf.Epoch, saved)
+		if cert, ok := peer.parts.Self.Member().Registry.Certificate(id); ok && cert.Epoch > saved.Epoch {
+			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", peer.name, cert.Epoch, saved)
 		}
 	}
 }
@@ -345,7 +345,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 		return err
 	}
 	p.token = token.ID()
-	if err := tn.parts.Admin().AddService(ctx, "mesh.example:7401"); err != nil {
+	if err := tn.parts.Admin().AddSeed(ctx, "mesh.example:7401"); err != nil {
 		return err
 	}
 	p.services = []string{"mesh.example:7401"}
@@ -353,7 +353,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	if err != nil {
 		return err
 	}
-	p.epoch = rotated.Leaf.Epoch
+	p.epoch = rotated.Certificate.Epoch
 	nw.advance(2 * time.Second) // the peers hear of it
 	if rotated, err = tn.Rotate(ctx, true); err != nil {
 		return err
@@ -365,7 +365,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	}
 	p.revoked = true
 	p.services = nil // a failed removal may or may not have taken effect
-	err = tn.parts.Admin().RemoveService(ctx, "mesh.example:7401")
+	err = tn.parts.Admin().RemoveSeed(ctx, "mesh.example:7401")
 	if err == nil {
 		nw.advance(6 * time.Second) // the address cache is saved
 	}
@@ -380,16 +380,16 @@ func (p *acknowledged) expectKept(fault *diskFault, tn *testNode) {
 			tn.nw.t.Errorf("%s: a revoked token is valid again", fault)
 		}
 	}
-	if c := tn.parts.Self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
+	if c := tn.parts.Self.MemberRecord(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
 		tn.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
 			fault, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
-	list, err := tn.parts.Admin().Services(context.Background())
+	list, err := tn.parts.Admin().SeedAddresses(context.Background())
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
 	for _, s := range p.services {
-		if !slices.ContainsFunc(list, func(e gossip.Service) bool { return e.Address == s && e.Origin == "added" }) {
+		if !slices.ContainsFunc(list, func(e gossip.SeedAddress) bool { return e.Address == s && e.Origin == "added" }) {
 			tn.nw.t.Errorf("%s: seed address %s was lost", fault, s)
 		}
 	}

@@ -97,7 +97,7 @@ func TestOnlyMembersGetDrainNotices(t *testing.T) {
 				p.t.Fatal(err)
 			}
 			conn := tls.Client(raw, &tls.Config{
-				NextProtos: []string{"h2"}, InsecureSkipVerify: true, Certificates: []tls.Certificate{from.Leaf().Certificate},
+				NextProtos: []string{"h2"}, InsecureSkipVerify: true, Certificates: []tls.Certificate{from.Certificate().TLS},
 			})
 			record := make([]byte, 4096)
 			n, err := conn.Read(record)

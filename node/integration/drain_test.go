@@ -23,7 +23,7 @@ import (
 // setDrain drains all routes of a node that has no forwards, or undoes that.
 func (tn *testNode) setDrain(drain bool) {
 	tn.nw.t.Helper()
-	tn.changeRules(func(p *config.Passage) { p.Drain = drain })
+	tn.changeRules(func(p *config.Rule) { p.Drain = drain })
 }
 
 // A draining route refuses new calls even if it is the last provider, and keeps the open ones for longer than
@@ -147,12 +147,12 @@ func TestDrainingRouteKeepsItsSessions(t *testing.T) {
 		defer open.Close()
 		defer late.Close()
 		nw.expectCall(open, codes.OK)
-		tn.changeRules(func(p *config.Passage) { p.Drain = !p.Local })
+		tn.changeRules(func(p *config.Rule) { p.Drain = !p.Local })
 		nw.expectCall(late, codes.Unavailable)
 		nw.advance(tn.cfg.Stop.Timeout + 10*time.Second)
 		nw.expectCall(open, codes.OK)
-		if picture := tn.adminSnapshot(); picture.Routes[0].Running != 1 || picture.Forwards[0].Providers != 0 {
-			t.Errorf("got %+v and %+v, want one session and no provider", picture.Routes[0], picture.Forwards[0])
+		if snapshot := tn.adminSnapshot(); snapshot.Routes[0].Running != 1 || snapshot.Forwards[0].Providers != 0 {
+			t.Errorf("got %+v and %+v, want one session and no provider", snapshot.Routes[0], snapshot.Forwards[0])
 		}
 	})
 }

@@ -25,7 +25,7 @@ import (
 )
 
 // keyOf returns a thief that holds the node's key and current certificate.
-func keyOf(of *testNode) thief { return thief{of.parts.Self, of.parts.Self.Leaf()} }
+func keyOf(of *testNode) thief { return thief{of.parts.Self, of.parts.Self.Certificate()} }
 
 // expectRefusedBy calls each of others on a new connection with the node's credentials, and checks that the error
 // contains reason.
@@ -115,7 +115,7 @@ func TestEvictedMemberIsRefusedEverywhere(t *testing.T) {
 		honest := []*testNode{founder, sibling, offline, restored, newcomer}
 		nw.waitFor(20*time.Second, "the offline, restored and new nodes have the revocation record", func() bool {
 			for _, tn := range honest {
-				if len(tn.gossipSnapshot().Rulings) != 1 {
+				if len(tn.gossipSnapshot().Revocations) != 1 {
 					return false
 				}
 			}
@@ -172,8 +172,8 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		}
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
-		byPrefix := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
-		if _, err := f.parts.Admin().Rule(context.Background(), byPrefix); err != nil {
+		byPrefix := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: token.ID().String()[:6]}}
+		if _, err := f.parts.Admin().ApplyRevocation(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
 		for _, evicted := range []*testNode{user1, user2, descendant} {
@@ -198,16 +198,16 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{stolen, n1, n2, n3}, 3)
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
-		req := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
-		planned, err := n1.parts.Admin().Rule(context.Background(), req)
+		req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
+		planned, err := n1.parts.Admin().ApplyRevocation(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		signed, err := founderKey.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
+		signed, err := founderKey.Sign(pki.DomainRevocation, planned.Network, planned.Revocations[0].Payload())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n1.parts.Admin().Rule(context.Background(), core.RevocationRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Admin().ApplyRevocation(context.Background(), core.RevocationRequest{Signed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -285,8 +285,8 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			}
 			token := n1.newToken(node.NominateRequest{})
 			nw.settle()
-			if _, err := founder.parts.Admin().Rule(context.Background(),
-				core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
+			if _, err := founder.parts.Admin().ApplyRevocation(context.Background(),
+				core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
 			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
@@ -369,7 +369,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	list, err := d.Rulings(genesis)
+	list, err := d.Revocations(genesis)
 	if err := errors.Join(err, d.Close()); err != nil {
 		tn.nw.t.Fatal(err)
 	}
@@ -378,7 +378,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := tn.parts.Admin().Rule(context.Background(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Admin().ApplyRevocation(context.Background(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, Force: true}})
 	return err
 }
 
@@ -441,7 +441,7 @@ func TestDamagedRevocationRecordsAreFetchedAgain(t *testing.T) {
 		}
 		nw.settle()
 		n1.stop()
-		file := filepath.Join(n1.dir, store.RulingsFile)
+		file := filepath.Join(n1.dir, store.RevocationsFile)
 		for what, damage := range map[string]func([]byte) []byte{
 			"emptied":     func([]byte) []byte { return nil },
 			"truncated":   func(b []byte) []byte { return b[:len(b)/2] },
@@ -459,7 +459,7 @@ func TestDamagedRevocationRecordsAreFetchedAgain(t *testing.T) {
 			log := n1.logged()
 			n1.start()
 			nw.waitFor(rejoinTimeout, "the node has all revocation records again", func() bool {
-				return len(n1.gossipSnapshot().Rulings) == 5
+				return len(n1.gossipSnapshot().Revocations) == 5
 			})
 			n1.stop()
 			if !strings.Contains(log.String(), "rulings.db is damaged after ") {

@@ -61,7 +61,7 @@ func (f *heapMeter) done(what string) {
 
 // inventedRecords returns n successive member records of a node that does not exist, which the attacker admits itself.
 // The newest is close to the maximum size.
-func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
+func (a *attacker) inventedRecords(n int) (memberRecords []*gossippb.Envelope) {
 	identity := testutil.RandomIdentity()
 	chain, err := a.chain.Admit(a.identity, identity.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, time.Now())
 	if err != nil {
@@ -75,7 +75,7 @@ func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 				serves = append(serves, fmt.Sprintf("s%02d.x%080d", k, 0))
 			}
 		}
-		c, err := wire.SealContact(identity, a.genesis.Network(), view.Contact{
+		c, err := wire.SignMemberRecord(identity, a.genesis.Network(), view.MemberRecord{
 			Name: "invented", Mode: pki.Server, Sequence: uint64(now.UnixMilli() + int64(i)), NotAfter: now.Add(time.Hour).Unix(),
 			Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: chain, Features: view.Features,
 			Addresses: []string{fmt.Sprintf("10.7.%d.%d:7", key[0], key[1])}, Serves: serves,
@@ -83,9 +83,9 @@ func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 		if err != nil {
 			panic(err)
 		}
-		contacts = append(contacts, wire.Envelope(c.Sealed))
+		memberRecords = append(memberRecords, wire.Envelope(c.Envelope))
 	}
-	return contacts
+	return memberRecords
 }
 
 // A server-mode member that may nominate pushes 100,000 records of members that do not exist, with valid signatures,
@@ -111,8 +111,8 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 			for range workers {
 				all.Go(func() {
 					for range records / rounds / workers / recordsPerMember {
-						for contacts := range slices.Chunk(mallory.inventedRecords(recordsPerMember), gossip.MaxPushed) {
-							if err := mallory.push(founder, nil, contacts...); err != nil {
+						for memberRecords := range slices.Chunk(mallory.inventedRecords(recordsPerMember), gossip.MaxPushed) {
+							if err := mallory.push(founder, nil, memberRecords...); err != nil {
 								t.Error(err)
 							}
 						}

@@ -187,7 +187,7 @@ func TestForwardPortInUse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tn.cfg.Forwards = []config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")},
+		tn.cfg.Forwards = []config.Rule{{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")},
 			{Service: backendName, Address: occupied.Addr().String(), Allow: config.Allow("*")}}
 		if err := tn.tryStart(); err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
 			t.Errorf("Start: got %v, want an error that names the forward", err)

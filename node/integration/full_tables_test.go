@@ -33,20 +33,20 @@ func (o operatorAt) signGrants(grants ...pki.Grant) [][]byte {
 	})
 }
 
-// signRulings signs the revocation records with the founder key, and returns them encoded.
-func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
-	return lists.Map(list, func(r pki.Ruling) []byte {
-		return testutil.Must(r.Seal(o.founder, o.genesis().Network())).AppendBinary(nil)
+// signRevocations signs the revocation records with the founder key, and returns them encoded.
+func (o operatorAt) signRevocations(list ...pki.Revocation) [][]byte {
+	return lists.Map(list, func(r pki.Revocation) []byte {
+		return testutil.Must(r.Sign(o.founder, o.genesis().Network())).AppendBinary(nil)
 	})
 }
 
 // rule plans and applies an eviction or a vouch, and returns the plan.
 func (o operatorAt) rule(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
 	req.Founder = o.founder != nil
-	plan, err := o.parts.Admin().Rule(ctx, req)
-	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
-		req.Sealed, req.SignedGrants = o.signRulings(plan.Rulings...), o.signGrants(plan.Unsigned()...)
-		_, err = o.parts.Admin().Rule(ctx, req)
+	plan, err := o.parts.Admin().ApplyRevocation(ctx, req)
+	if err == nil && req.Founder && !req.DryRun && len(plan.Revocations) > 0 {
+		req.Signed, req.SignedGrants = o.signRevocations(plan.Revocations...), o.signGrants(plan.Unsigned()...)
+		_, err = o.parts.Admin().ApplyRevocation(ctx, req)
 	}
 	return plan, err
 }
@@ -75,8 +75,8 @@ func (tn *testNode) fillTables(total int) {
 			err = errors.Join(err, machine.SignGrants(now, pki.Grant{Token: pki.TokenID{2, byte(i)}, Version: 1}))
 		}
 		for i := len(machine.Facts(now, nil).Existing); i < total; i++ {
-			r := pki.Ruling{Node: pki.ID{2, byte(i)}, Version: 1}
-			err = errors.Join(err, machine.Rule(now, testutil.Must(r.Seal(tn.parts.Self.Identity, tn.genesis().Network()))))
+			r := pki.Revocation{Node: pki.ID{2, byte(i)}, Version: 1}
+			err = errors.Join(err, machine.ApplyRevocation(now, testutil.Must(r.Sign(tn.parts.Self.Identity, tn.genesis().Network()))))
 		}
 		return err
 	}))
@@ -111,14 +111,14 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				ops.fillTables(smallTable)
 
 				evict := func(tn *testNode) error {
-					_, err := root.rule(nw.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
+					_, err := root.rule(nw.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
 					return err
 				}
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
-				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
-				if _, err := root.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+				planned := operatorAt{root.testNode, root.founderKey()}.signRevocations(pki.Revocation{Node: app.ID(), Out: true, Version: 1})
+				if _, err := root.parts.Admin().ApplyRevocation(nw.t.Context(), core.RevocationRequest{Signed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -156,7 +156,7 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), node.NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), node.NominateRequest{Standing: true})
-		_, errs[2] = tn.parts.Admin().Rule(nw.t.Context(), core.RevocationRequest{Sealed: operator.signRulings(record)})
+		_, errs[2] = tn.parts.Admin().ApplyRevocation(nw.t.Context(), core.RevocationRequest{Signed: operator.signRevocations(record)})
 		_, errs[3] = tn.parts.Admin().ChangeRoles(nw.t.Context(), core.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {

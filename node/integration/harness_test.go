@@ -520,9 +520,9 @@ func (nw *testNetwork) waitForSamples(limit time.Duration, nodes []*testNode, wa
 }
 
 // adminSnapshot returns the state that the node reports to the admin API.
-func (tn *testNode) adminSnapshot() core.Picture {
+func (tn *testNode) adminSnapshot() core.Snapshot {
 	tn.nw.t.Helper()
-	p, err := tn.Picture(context.Background())
+	p, err := tn.Snapshot(context.Background())
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
@@ -607,7 +607,7 @@ func (tn *testNode) nomination(id pki.TokenID) pki.Nomination {
 
 // hasRevocation reports whether the running node has a revocation record for id.
 func (tn *testNode) hasRevocation(id pki.ID) bool {
-	return slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(s records.SignedRevocation) bool { return s.Node == id })
+	return slices.ContainsFunc(tn.gossipSnapshot().Revocations, func(s records.SignedRevocation) bool { return s.Node == id })
 }
 
 // eventDetails returns the details of the node's events of one kind from the last 24 hours.

@@ -50,7 +50,7 @@ func runHeld(t *testing.T, f func(n *heldNetwork)) {
 
 		n.provider = n.add(n.links.attach, n.allowHalfClose, func(tn *testNode) {
 			tn.cfg.Dead.Keep = time.Minute
-			tn.cfg.Routes = []config.Passage{
+			tn.cfg.Routes = []config.Rule{
 				{Service: "echo", Protocol: config.ProtocolTCP, Address: backend.Addr().String(), Allow: modelList, NoHealthCheck: true, Hold: testHold},
 			}
 		})
@@ -101,7 +101,7 @@ func (n *heldNetwork) allowHalfClose(tn *testNode) {
 }
 
 // editRoute reloads the provider with a changed route.
-func (n *heldNetwork) editRoute(change func(*config.Passage)) {
+func (n *heldNetwork) editRoute(change func(*config.Rule)) {
 	n.provider.cfg.Routes = slices.Clone(n.provider.cfg.Routes)
 	change(&n.provider.cfg.Routes[0])
 	n.provider.reload(n.provider.cfg)
@@ -126,7 +126,7 @@ func TestHoldOutlastsALongOutage(t *testing.T) {
 				held, shared := n.openAll("forward", "dial of any"), n.openAll("dial by name")
 				n.cut(5*time.Minute, map[string]*testNode{"provider": n.provider, "caller": n.caller}[end])
 				n.expectEnded(shared, patience.Limit-2*time.Second, patience.Limit+2*time.Second)
-				n.editRoute(func(p *config.Passage) { p.Hold = 0 })
+				n.editRoute(func(p *config.Rule) { p.Hold = 0 })
 				n.advance(3 * time.Minute)
 				n.expectServed("during the outage", len(held))
 
@@ -199,7 +199,7 @@ func TestHoldKeepsTheLastReply(t *testing.T) {
 				want := request
 				if losesAccess {
 					want = ""
-					n.editRoute(func(p *config.Passage) { p.Allow = node.Allow("role:other") })
+					n.editRoute(func(p *config.Rule) { p.Allow = node.Allow("role:other") })
 				}
 				reply, err := io.ReadAll(conn)
 				if string(reply) != want || (err != nil) != losesAccess {
@@ -231,7 +231,7 @@ func TestWhatEndsAHeldSession(t *testing.T) {
 			_ = n.founder.Evict(ctx, n.provider.ID(), "retired") // it reports that the caller is absent
 			n.advance(20 * time.Second)
 		},
-		"a drain": func(n *heldNetwork) { n.editRoute(func(p *config.Passage) { p.Drain = true }) },
+		"a drain": func(n *heldNetwork) { n.editRoute(func(p *config.Rule) { p.Drain = true }) },
 		"a stop": func(n *heldNetwork) {
 			began := time.Now()
 			stopped := n.provider.parts.Admin()
@@ -393,7 +393,7 @@ func TestHoldAppliesToMemberAddresses(t *testing.T) {
 			}
 			return bind(address)
 		}
-		n.caller.cfg.Forwards = []config.Passage{{Service: "echo", Protocol: config.ProtocolTCP, Address: "members:7", Allow: modelList}}
+		n.caller.cfg.Forwards = []config.Rule{{Service: "echo", Protocol: config.ProtocolTCP, Address: "members:7", Allow: modelList}}
 		n.caller.reload(n.caller.cfg)
 		n.settle()
 

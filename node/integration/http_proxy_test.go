@@ -74,7 +74,7 @@ func runHTTPProxy(t *testing.T, f func(p *httpFixture)) {
 			}
 		}
 		p.own = nw.startFounder(serving("own"), local, func(tn *testNode) {
-			tn.cfg.Forwards = []config.Passage{{Service: "*", Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: node.Allow("role:web")}}
+			tn.cfg.Forwards = []config.Rule{{Service: "*", Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: node.Allow("role:web")}}
 		})
 		p.web1 = nw.joinServer(1, p.own, serving("web1.example"), withEcho, local)
 		p.web2 = nw.joinServer(2, p.own, serving("web2"))
@@ -148,7 +148,7 @@ func (p *httpFixture) setForwards(rules ...[2]string) {
 	p.own.cfg.Forwards = nil
 	for _, r := range rules {
 		p.own.cfg.Forwards = append(p.own.cfg.Forwards,
-			config.Passage{Service: r[0], Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: node.Allow(r[1])})
+			config.Rule{Service: r[0], Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: node.Allow(r[1])})
 	}
 	p.own.reload(p.own.cfg)
 }
@@ -342,7 +342,7 @@ func TestHTTPProxyEndsExcludedTunnels(t *testing.T) {
 func TestHTTPProxyOfAnEvictedNode(t *testing.T) {
 	runHTTPProxy(t, func(p *httpFixture) {
 		p.setForwards()
-		p.web1.cfg.Forwards = []config.Passage{
+		p.web1.cfg.Forwards = []config.Rule{
 			{Service: "*", Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: node.Allow("*"), Wait: true},
 		}
 		p.web1.reload(p.web1.cfg)
@@ -366,7 +366,7 @@ func TestHTTPProxyChangesProtocol(t *testing.T) {
 		response, _, conn := p.send("CONNECT site.web2.g2g:80 HTTP/1.1\r\n\r\n")
 		defer conn.Close()
 		defer response.Body.Close()
-		p.own.cfg.Forwards = []config.Passage{{Service: "site", Protocol: config.ProtocolTCP, Address: proxyPort, Allow: node.Allow(p.web1.ID().String())}}
+		p.own.cfg.Forwards = []config.Rule{{Service: "site", Protocol: config.ProtocolTCP, Address: proxyPort, Allow: node.Allow(p.web1.ID().String())}}
 		p.own.reload(p.own.cfg)
 		began := time.Now()
 		_, _ = io.Copy(io.Discard, response.Body)

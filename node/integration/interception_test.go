@@ -77,7 +77,7 @@ func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 		return
 	}
 	ours := unverified.Clone()
-	ours.Certificates = []tls.Certificate{a.Leaf().Certificate}
+	ours.Certificates = []tls.Certificate{a.Certificate().TLS}
 	joiner, upstream := tls.Server(in, ours), tls.Client(out, unverified)
 	var both sync.WaitGroup
 	both.Go(func() { _, _ = io.Copy(io.MultiWriter(upstream, r), joiner); _ = upstream.Close() })
@@ -146,7 +146,7 @@ func TestReplayedRegistration(t *testing.T) {
 			t.Error("joined at a fake acceptor")
 		}
 		altered := proto.Clone(captured).(*gossippb.RegisterClaim)
-		altered.Contact = wire.Envelope(accomplice.contact().Sealed)
+		altered.Contact = wire.Envelope(accomplice.memberRecord().Envelope)
 		for what, claim := range map[string]*gossippb.RegisterClaim{"unchanged": captured, "with another member record": altered} {
 			for _, at := range []*testNode{founder, n1} {
 				err := accomplice.register(at.Info().Register).sendClaim(claim)
@@ -185,7 +185,7 @@ func TestReflectedRegistration(t *testing.T) {
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", founder)
 		check := expectUnchanged(founder)
 		r := mallory.register(founder.Info().Register)
-		claim := r.claim(mallory, token, mallory.contact())
+		claim := r.claim(mallory, token, mallory.memberRecord())
 		claim.Contact = r.welcome.GetContact()
 		expectErrorContains(t, r.sendClaim(claim), "InvalidArgument desc = read claim: read member record of "+founder.ID().Short()+": a joining node must not already have an admission chain")
 		r = mallory.register(founder.Info().Register)

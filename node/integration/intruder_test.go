@@ -61,10 +61,10 @@ func TestGossipPortRefusesNonMembers(t *testing.T) {
 		memberChain := n1.parts.Self.Member().Chain()
 		check := expectUnchanged(founder, n1)
 		for _, c := range []struct {
-			what   string
-			who    *attacker
-			leaf   func(a *attacker) // replaces the attacker's certificate; optional
-			reason string
+			what        string
+			who         *attacker
+			certificate func(a *attacker) // replaces the attacker's certificate; optional
+			reason      string
 		}{
 			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", founder), withoutNetwork, "its leaf is for another network"},
 			{"without a chain", nw.unauthenticatedAttacker("10.0.9.2", founder), nil,
@@ -74,8 +74,8 @@ func TestGossipPortRefusesNonMembers(t *testing.T) {
 			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", founder), withChain(memberChain),
 				"the chain is " + n1.ID().Short() + "'s"},
 		} {
-			if c.leaf != nil {
-				c.leaf(c.who)
+			if c.certificate != nil {
+				c.certificate(c.who)
 			}
 			c.who.genesis = founder.genesis()
 			if strings.HasPrefix(c.reason, "verify chain") {
@@ -136,7 +136,7 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		n1 := nw.joinServer(1, founder)
 		nw.settle()
 		thief := nw.unauthenticatedAttacker("10.0.9.1", founder)
-		thief.leaf.Store(n1.parts.Self.Leaf()) // certificate and key, as if read from the node's memory
+		thief.certificate.Store(n1.parts.Self.Certificate()) // certificate and key, as if read from the node's memory
 		if _, err := thief.gossip(founder).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
@@ -170,9 +170,9 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 
 // forge returns a certificate with the key and extensions of an existing one, and a different validity period. If
 // tamper is not nil, it modifies the identity extension.
-func (a *attacker) forge(original *pki.Leaf, notBefore, notAfter time.Time, tamper func(extension []byte)) *pki.Leaf {
+func (a *attacker) forge(original *pki.Certificate, notBefore, notAfter time.Time, tamper func(extension []byte)) *pki.Certificate {
 	a.nw.t.Helper()
-	old, err := x509.ParseCertificate(original.Certificate.Certificate[0])
+	old, err := x509.ParseCertificate(original.TLS.Certificate[0])
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
@@ -190,11 +190,11 @@ func (a *attacker) forge(original *pki.Leaf, notBefore, notAfter time.Time, tamp
 			template.ExtraExtensions = append(template.ExtraExtensions, pkix.Extension{Id: e.Id, Value: value})
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, old.PublicKey, original.Certificate.PrivateKey)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, old.PublicKey, original.TLS.PrivateKey)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: original.Certificate.PrivateKey}}
+	return &pki.Certificate{TLS: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: original.TLS.PrivateKey}}
 }
 
 // The handshake rejects a member's certificate that has expired, has been re-dated by a thief of its key, has an
@@ -207,17 +207,17 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 		nw.settle()
 		joiner := nw.startUnjoined(2)
 		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
-		expired, err := pki.MintLeaf(rand.Reader, n1.parts.Self.Identity, f.genesis().Network(), n1.parts.Self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
+		expired, err := pki.MintCertificate(rand.Reader, n1.parts.Self.Identity, f.genesis().Network(), n1.parts.Self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		now, live := time.Now(), n1.parts.Self.Leaf()
+		now, live := time.Now(), n1.parts.Self.Certificate()
 		flipSignature := func(b []byte) { b[len(b)-1] ^= 1 }
 		raiseEpoch := func(b []byte) { b[1+32+32+7]++ } // the last byte of the epoch in the identity extension
 		check := expectUnchanged(f, n1, joiner)
 		for _, c := range []struct {
 			what, reason string
-			leaf         *pki.Leaf
+			certificate  *pki.Certificate
 		}{
 			{"expired", "invalid certificate: expired at ", expired},
 			{"re-dated", "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed",
@@ -226,7 +226,7 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 			{"of a newer epoch", "identity extension: invalid signature", thief.forge(expired, now.Add(-49*time.Hour), now.Add(time.Hour), raiseEpoch)},
 			{"not signed by its own key", "the certificate is not signed by its own key", unsigned(live)},
 		} {
-			thief.leaf.Store(c.leaf)
+			thief.certificate.Store(c.certificate)
 			for _, method := range gossipMethods() {
 				err := thief.to(f).Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{})
 				if status.Code(err) != codes.Unavailable {
@@ -240,7 +240,7 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() }) // so that the next case dials with its own certificate
 		}
 		check()
-		thief.leaf.Store(live)
+		thief.certificate.Store(live)
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Errorf("with the unmodified certificate: %v", err)
 		}
@@ -249,8 +249,8 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 }
 
 // unsigned returns a copy of a certificate with a corrupt self-signature, which the TLS stack does not check.
-func unsigned(leaf *pki.Leaf) *pki.Leaf {
-	der := append([]byte(nil), leaf.Certificate.Certificate[0]...)
+func unsigned(cert *pki.Certificate) *pki.Certificate {
+	der := append([]byte(nil), cert.TLS.Certificate[0]...)
 	der[len(der)-1] ^= 1
-	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: leaf.Certificate.PrivateKey}}
+	return &pki.Certificate{TLS: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: cert.TLS.PrivateKey}}
 }

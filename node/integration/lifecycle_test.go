@@ -21,12 +21,12 @@ import (
 // stoppableMethods calls each method that can return ErrStopped, except Reload, which needs the node's settings.
 var stoppableMethods = map[string]func(context.Context, *testNode) error{
 	"AddService": func(ctx context.Context, n *testNode) error {
-		return n.parts.Admin().AddService(ctx, "mesh.example:7401")
+		return n.parts.Admin().AddSeed(ctx, "mesh.example:7401")
 	},
 	"RemoveService": func(ctx context.Context, n *testNode) error {
-		return n.parts.Admin().RemoveService(ctx, "mesh.example:7401")
+		return n.parts.Admin().RemoveSeed(ctx, "mesh.example:7401")
 	},
-	"Services": func(ctx context.Context, n *testNode) error { _, err := n.parts.Admin().Services(ctx); return err },
+	"Services": func(ctx context.Context, n *testNode) error { _, err := n.parts.Admin().SeedAddresses(ctx); return err },
 	"DataStat": func(ctx context.Context, n *testNode) error { _, err := n.DataStat(ctx); return err },
 	"DrawData": func(ctx context.Context, n *testNode) error { _, err := n.DrawData(ctx, 1); return err },
 	"ClearData": func(ctx context.Context, n *testNode) error {
@@ -61,7 +61,7 @@ var stoppableMethods = map[string]func(context.Context, *testNode) error{
 	},
 	"Revoke":  func(ctx context.Context, n *testNode) error { _, err := n.Revoke(ctx, "x"); return err },
 	"Peers":   func(ctx context.Context, n *testNode) error { _, err := n.Peers(ctx); return err },
-	"Picture": func(ctx context.Context, n *testNode) error { _, err := n.Picture(ctx); return err },
+	"Snapshot": func(ctx context.Context, n *testNode) error { _, err := n.Snapshot(ctx); return err },
 	"Ping":    func(ctx context.Context, n *testNode) error { return n.Ping(ctx, n.ID(), 1, nil) },
 	"PublishSummary": func(ctx context.Context, n *testNode) error {
 		_, err := n.PublishSummary(ctx, node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1})
@@ -180,7 +180,7 @@ func TestStopLetsCallsFinish(t *testing.T) {
 		nw.advance(time.Second)
 		leaving := make(chan bool, 1)
 		time.AfterFunc(callTime/2, func() {
-			p, err := founder.Picture(context.Background())
+			p, err := founder.Snapshot(context.Background())
 			leaving <- err == nil && p.Leaving && p.Gossip != nil
 		})
 		began := time.Now()

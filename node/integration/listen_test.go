@@ -482,7 +482,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 			}
 		}
 		cfg := root.cfg
-		cfg.Routes = []config.Passage{{Service: "port_80", Address: "127.0.0.1:80", Protocol: config.ProtocolTCP, Allow: node.Allow("*")}}
+		cfg.Routes = []config.Rule{{Service: "port_80", Address: "127.0.0.1:80", Protocol: config.ProtocolTCP, Allow: node.Allow("*")}}
 		expectContains(t, "a route with the listener's name", fmt.Sprint(root.Reload(nw.t.Context(), cfg)), "already serves it")
 		testutil.NoError(t, root.Reload(nw.t.Context(), root.cfg))
 		dialed, end := laptop.connect("*:80", l)

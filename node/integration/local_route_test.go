@@ -141,7 +141,7 @@ func TestLocalRouteIsNoShortcut(t *testing.T) {
 		peer.reload(peer.cfg)
 
 		peer.assignRoles(peer.ID(), "db")
-		for _, rules := range []*[]config.Passage{&own.cfg.Routes, &own.cfg.Forwards} {
+		for _, rules := range []*[]config.Rule{&own.cfg.Routes, &own.cfg.Forwards} {
 			peer.assignRoles(own.ID(), "db")
 			*rules = slices.Clone(*rules)
 			(*rules)[0].Allow = node.Allow("role:db")
@@ -156,7 +156,7 @@ func TestLocalRouteIsNoShortcut(t *testing.T) {
 			}
 			_ = conn.Close()
 			own.expectServedBy("without the role", far)
-			own.changeRules(func(p *config.Passage) { p.Allow = node.Allow("*") })
+			own.changeRules(func(p *config.Rule) { p.Allow = node.Allow("*") })
 		}
 
 		peer.assignRoles(own.ID(), "db")
@@ -182,7 +182,7 @@ func TestOwnRouteNeedsTheSetting(t *testing.T) {
 		defer program.Close()
 		nw.advance(time.Minute)
 		nw.expectCall(program, codes.Unavailable)
-		own.changeRules(func(p *config.Passage) { p.Protocol = "" })
+		own.changeRules(func(p *config.Rule) { p.Protocol = "" })
 		expectErrorContains(t, own.callOnce(), "--local")
 		_, forwards, _ := own.parts.Services.Check(context.Background(), backendName)
 		if c := (*forwards[0].Checks)[0]; c.Cause != health.CauseNoProvider || c.Provider != own.ID().String() || len(b.all()) != 0 {

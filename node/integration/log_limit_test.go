@@ -24,17 +24,17 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 		}
 		const suppressed = 20
 		for range core.EventBurst + suppressed {
-			expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+			expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.memberRecord()), pki.ErrUniform)
 			nw.advance(time.Second / 4)
 		}
 
 		// A real token, which is meant for another node, is refused while guesses are suppressed.
 		expectErrorContains(t, mallory.claimAt(founder.Info().Register,
-			founder.newToken(node.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
+			founder.newToken(node.NominateRequest{For: pki.ID{1}}), mallory.memberRecord()), "the token is for node")
 
 		// The next guess that is listed carries the count of the suppressed ones.
 		nw.advance(core.EventSpacing)
-		expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+		expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.memberRecord()), pki.ErrUniform)
 		events := founder.eventDetails(gossip.KindRefused)
 		if n := len(events); n != core.EventBurst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
 			t.Errorf("got %d refusal events that end with %q, want %d that end with the real token's and a summary",

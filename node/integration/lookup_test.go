@@ -21,12 +21,12 @@ import (
 // staleCarrier answers every search with the same member record.
 type staleCarrier struct {
 	*queries.Queries
-	record *view.Contact
+	record *view.MemberRecord
 }
 
 func (c staleCarrier) Ask(_ context.Context, _ pki.ID, r engine.Request, accepted func(bool)) (engine.Response, error) {
 	accepted(false)
-	body := wire.EncodeRecord(wire.Record{Contact: c.record, State: view.Alive}, true)
+	body := wire.EncodeRecord(wire.Record{MemberRecord: c.record, State: view.Alive}, true)
 	answer := fanout.Answer{ID: c.record.ID, Name: c.record.Name, Hops: r.Hops, Body: body}
 	return engine.Response{Answers: []fanout.Answer{answer}, Coverage: fanout.Complete}, nil
 }
@@ -38,13 +38,13 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		defer cancel()
 		nodes := nw.startServers(2)
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "primary"}))
-		outdated := nodes[1].parts.Self.Contact()
+		outdated := nodes[1].parts.Self.MemberRecord()
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
 		nw.advance(5 * time.Second)
 
 		// Build a finder on n0 whose every search is answered with the outdated record, and search for the outdated tag.
 		n := nodes[0]
-		directory := lookup.NewDirectory(n.parts.Queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
+		directory := lookup.NewDirectory(n.parts.Queries.Cache, func(pki.Envelope) (*view.MemberRecord, error) { return outdated, nil }, nil)
 		engine := engine.New(engine.Config{
 			ID: n.ID(), Carrier: staleCarrier{n.parts.Queries, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
 		})

@@ -15,7 +15,7 @@ func TestMemberAddressIsRejectedWithACustomDialer(t *testing.T) {
 		const want = "member_address cannot be combined with Options.Dial"
 		tn := nw.startFounder()
 		cfg := tn.cfg
-		cfg.Routes = []config.Passage{{
+		cfg.Routes = []config.Rule{{
 			Service: "ssh", Address: "127.0.0.1:22", Protocol: config.ProtocolTCP, Allow: config.Allow(config.AnyMember), MemberAddress: true,
 		}}
 		expectErrorContains(t, tn.Reload(context.Background(), cfg), want)

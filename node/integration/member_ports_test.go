@@ -115,7 +115,7 @@ func (c *cluster) expectNoQueries(period time.Duration) {
 // serving gives a node a route to a server that answers each line with the node's name.
 func (c *cluster) serving(tn *testNode) {
 	backend := fmt.Sprint("127.0.0.1:", clusterPort)
-	tn.cfg.Routes = []config.Passage{{Service: "peer", Protocol: config.ProtocolTCP, Address: backend, Allow: config.Allow("*")}}
+	tn.cfg.Routes = []config.Rule{{Service: "peer", Protocol: config.ProtocolTCP, Address: backend, Allow: config.Allow("*")}}
 
 	l := testutil.Must(tn.bind(backend))
 	c.t.Cleanup(func() { _ = l.Close() })
@@ -133,7 +133,7 @@ func (c *cluster) serving(tn *testNode) {
 
 // calling gives a node a forward to the members with clusterRole.
 func calling(tn *testNode) {
-	tn.cfg.Forwards = []config.Passage{{
+	tn.cfg.Forwards = []config.Rule{{
 		Service: "peer", Protocol: config.ProtocolTCP, Address: fmt.Sprint("members:", clusterPort), Allow: config.Allow("role:" + clusterRole),
 		Local: true,
 	}}

@@ -23,7 +23,7 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 		nw.settle() // the nomination is synced
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		joiner := nw.unauthenticatedAttacker("10.0.9.2", f)
-		contact := joiner.contact()
+		record := joiner.memberRecord()
 		altered := token
 		altered.Nominator = n1.ID().Pin()
 		for _, c := range []struct {
@@ -34,13 +34,13 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 			{altered, "no nomination of this node stands behind the token"},
 		} {
 			// Build the claim that mallory would forward as an acceptor, with an arbitrary TLS exporter value and nonce.
-			binding := wire.Bind(f.genesis().Network(), mallory.ID(), [pki.ExporterSize]byte{1}, [pki.NonceSize]byte{2}, c.token.ID(), contact)
-			tokenSeal, identitySeal, err := c.token.Claim(joiner.identity, binding)
+			binding := wire.Bind(f.genesis().Network(), mallory.ID(), [pki.ExporterSize]byte{1}, [pki.NonceSize]byte{2}, c.token.ID(), record)
+			tokenSignature, identitySignature, err := c.token.Claim(joiner.identity, binding)
 			if err != nil {
 				t.Fatal(err)
 			}
-			claim := pki.Claim{Binding: binding, TokenKey: token.Key(), JoinerKey: joiner.identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal}
-			resp, err := mallory.gossip(n1).Claim(context.Background(), wire.EncodeClaim(claim, contact))
+			claim := pki.Claim{Binding: binding, TokenKey: token.Key(), JoinerKey: joiner.identity.Key(), TokenSignature: tokenSignature, IdentitySignature: identitySignature}
+			resp, err := mallory.gossip(n1).Claim(context.Background(), wire.EncodeClaim(claim, record))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -66,12 +66,12 @@ func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 		token := f.newToken(node.NominateRequest{})
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
 		r := mallory.register(f.Info().Register)
-		if err := r.sendClaim(r.claim(mallory, token, mallory.contact())); err != nil {
+		if err := r.sendClaim(r.claim(mallory, token, mallory.memberRecord())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
 		}
-		otherRecord := n1.parts.Self.Contact()
+		otherRecord := n1.parts.Self.MemberRecord()
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{
-			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(otherRecord.Sealed)},
+			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(otherRecord.Envelope)},
 		}})
 		if err == nil || !strings.Contains(err.Error(), "register: another node is ready than was admitted") {
 			t.Errorf("ready with another member's record: got %v, want a refusal", err)

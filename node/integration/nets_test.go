@@ -17,7 +17,7 @@ func forgetAddresses(t *testing.T, a *testNode) {
 	t.Helper()
 	d, err := store.Open(a.dir)
 	if err == nil {
-		err = d.Save(gossip.Save{ReserveChanged: true})
+		err = d.Save(gossip.Save{AddressCacheChanged: true})
 	}
 	if err == nil {
 		err = d.Close()
@@ -108,7 +108,7 @@ func (b forwardedListener) Close() error {
 }
 
 // peerNamed returns the peer with the given name from a snapshot, or the zero Peer if there is none.
-func peerNamed(p core.Picture, name string) gossip.Peer {
+func peerNamed(p core.Snapshot, name string) gossip.Peer {
 	for _, peer := range p.Gossip.Peers {
 		if peer.Name == name {
 			return peer

@@ -95,8 +95,8 @@ func TestImpostorAtTheNominatorsAddress(t *testing.T) {
 		decider := &falseNominator{}
 		impostorAddress := mallory.serveGossip(decider)
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
-			contact := mallory.contact(func(c *view.Contact) { c.Addresses = []string{impostorAddress} })
-			return mallory.welcomeWith(wire.Envelope(contact.Sealed))
+			record := mallory.memberRecord(func(c *view.MemberRecord) { c.Addresses = []string{impostorAddress} })
+			return mallory.welcomeWith(wire.Envelope(record.Envelope))
 		}}
 
 		// n1 is the acceptor. It misses the nomination and cannot reach the real nominator, so it tries the token's
@@ -149,7 +149,7 @@ func TestTokenAddressesCannotProbeTheAcceptorsHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		expectErrorContains(t, mallory.claimAt(f.Info().Register, token, mallory.contact()), pki.ErrUniform)
+		expectErrorContains(t, mallory.claimAt(f.Info().Register, token, mallory.memberRecord()), pki.ErrUniform)
 
 		// The three literal local addresses are never dialed. The connection to localhost is closed unused, and the
 		// ordinary address is dialed, although nothing listens there.

@@ -29,14 +29,14 @@ import (
 const upgradeAdvice = "upgrade that node to 0.8 first"
 
 // asOldRelease makes a member record look like one of a release before 0.8.
-func asOldRelease(c *view.Contact) {
+func asOldRelease(c *view.MemberRecord) {
 	c.Name = "old"
 	c.Features &^= view.FeatureInspection
 }
 
 // joinWith introduces the attacker to a node with the given member record.
-func (a *attacker) joinWith(tn *testNode, record *view.Contact) error {
-	_, err := transport.Ask(context.Background(), a.to(tn), wire.NewGate(a.genesis), gossip.JoinRequest{Contact: record})
+func (a *attacker) joinWith(tn *testNode, record *view.MemberRecord) error {
+	_, err := transport.Ask(context.Background(), a.to(tn), wire.NewGate(a.genesis), gossip.JoinRequest{MemberRecord: record})
 	return err
 }
 
@@ -55,7 +55,7 @@ func TestOldMemberIsRefusedUntilItsUpgrade(t *testing.T) {
 		runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 			root := nw.startFounder(withEcho)
 			old := nw.admittedAttacker("10.9.0.1", root, mode)
-			expectErrorContains(t, old.joinWith(root, old.contact(asOldRelease)), upgradeAdvice)
+			expectErrorContains(t, old.joinWith(root, old.memberRecord(asOldRelease)), upgradeAdvice)
 			nw.settle()
 			if got := root.oldReleaseFinding(); got != "old" {
 				t.Errorf("%s mode: the finding names %q, want old", mode, got)
@@ -70,7 +70,7 @@ func TestOldMemberIsRefusedUntilItsUpgrade(t *testing.T) {
 			// The upgraded node has a new certificate, which is accepted even before its member record arrives.
 			old.mint(2, time.Hour)
 			testutil.NoError(t, callEcho(old.to(root), 0))
-			testutil.NoError(t, old.joinWith(root, old.contact(func(c *view.Contact) { c.Epoch = 2 })))
+			testutil.NoError(t, old.joinWith(root, old.memberRecord(func(c *view.MemberRecord) { c.Epoch = 2 })))
 			if got := root.oldReleaseFinding(); got != "" {
 				t.Errorf("%s mode: after the upgrade, the finding names %q, want none", mode, got)
 			}
@@ -84,7 +84,7 @@ func TestOldMemberGetsNoRelay(t *testing.T) {
 		root := nw.startFounder(func(tn *testNode) { tn.cfg.Relay.Offer = true })
 		old := nw.admittedAttacker("10.9.0.1", root, pki.Server)
 		stream := testutil.Must(old.gossip(root).Relay(nw.t.Context()))
-		testutil.NoError(t, stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(old.contact(asOldRelease).Sealed)}))
+		testutil.NoError(t, stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(old.memberRecord(asOldRelease).Envelope)}))
 		_, err := stream.Recv()
 		expectErrorContains(t, err, upgradeAdvice)
 		root.stop()
@@ -96,10 +96,10 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 		nodes := nw.startServers(2)
 		root := nodes[0]
 		old := nw.admittedAttacker("10.9.0.1", root, pki.Server)
-		expectErrorContains(t, old.joinWith(root, old.contact(asOldRelease)), upgradeAdvice)
+		expectErrorContains(t, old.joinWith(root, old.memberRecord(asOldRelease)), upgradeAdvice)
 
-		namesOld := func(ruled core.RevocationResult) bool {
-			return strings.Contains(strings.Join(ruled.Warnings, "\n"), "may not enforce the change: old;")
+		namesOld := func(result core.RevocationResult) bool {
+			return strings.Contains(strings.Join(result.Warnings, "\n"), "may not enforce the change: old;")
 		}
 		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
 		if !namesOld(testutil.Must(root.parts.Admin().ChangeRoles(context.Background(), core.RolesRequest{RoleRequest: change}))) {
@@ -107,8 +107,8 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 		}
 
 		warns := func(target pki.ID) bool {
-			req := core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: target}}
-			return namesOld(testutil.Must(root.parts.Evictor.Rule(context.Background(), req)))
+			req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target}}
+			return namesOld(testutil.Must(root.parts.Evictor.ApplyRevocation(context.Background(), req)))
 		}
 		if !warns(nodes[1].ID()) {
 			t.Error("the eviction of another member does not warn of the old one")
@@ -129,20 +129,20 @@ func TestOldNodeCannotRegister(t *testing.T) {
 		root := nw.startFounder()
 		token := root.newToken(node.NominateRequest{})
 		old := nw.unauthenticatedAttacker("10.9.0.1", root)
-		record := old.contact(asOldRelease)
+		record := old.memberRecord(asOldRelease)
 
 		r := old.register(root.Info().Register)
 		expectErrorContains(t, r.sendClaim(r.claim(old, token, record)), upgradeAdvice)
 
 		acceptor := nw.admittedAttacker("10.9.0.2", root, pki.Server)
 		binding := wire.Bind(old.genesis.Network(), acceptor.ID(), r.exporter, [pki.NonceSize]byte{1}, token.ID(), record)
-		tokenSeal, identitySeal, err := token.Claim(old.identity, binding)
+		tokenSignature, identitySignature, err := token.Claim(old.identity, binding)
 		testutil.NoError(t, err)
 		claim := pki.Claim{
 			Binding: binding, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: old.identity.Key(),
-			TokenSeal: tokenSeal, IdentitySeal: identitySeal,
+			TokenSignature: tokenSignature, IdentitySignature: identitySignature,
 		}
-		reg := wire.Registration{Claim: claim, Contact: record}
+		reg := wire.Registration{Claim: claim, MemberRecord: record}
 		_, err = transport.AskClaim(context.Background(), acceptor.to(root), wire.NewGate(old.genesis), root.ID(), reg)
 		expectErrorContains(t, err, upgradeAdvice)
 
@@ -165,7 +165,7 @@ func (o oldAcceptor) Register(stream grpc.BidiStreamingServer[gossippb.RegisterR
 		return err
 	}
 	welcome := &gossippb.RegisterWelcome{
-		Protocol: wire.ProtocolVersion, Genesis: o.member.genesis.Bytes(), Contact: wire.Envelope(o.member.contact(asOldRelease).Sealed),
+		Protocol: wire.ProtocolVersion, Genesis: o.member.genesis.Bytes(), Contact: wire.Envelope(o.member.memberRecord(asOldRelease).Envelope),
 		Nonce: make([]byte, pki.NonceSize), TimeMs: time.Now().UnixMilli(),
 	}
 	if err := stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Welcome{Welcome: welcome}}); err != nil {

@@ -100,7 +100,7 @@ func (n *outageNetwork) serveEcho(l net.Listener) {
 func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
 	return n.add(append([]func(*testNode){local, patient, func(tn *testNode) {
-		tn.cfg.Forwards = []config.Passage{
+		tn.cfg.Forwards = []config.Rule{
 			{Service: "echo", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: node.Allow("*")},
 			{Service: "test.Echo", Address: "127.0.0.1:0", Allow: config.Allow("*")},
 		}

@@ -357,7 +357,7 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 						unresumable(tn)
 					}
 				})
-				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.parts.Self.Contact().Relays) == relays })
+				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.parts.Self.MemberRecord().Relays) == relays })
 				n.converge()
 				sessions := n.openAll("forward")
 				relayAddress := n.caller.parts.Self.Member().Registry.Relayed()[n.provider.ID()][0]

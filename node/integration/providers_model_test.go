@@ -132,7 +132,7 @@ func (m *listModel) truth() []string {
 	for _, tn := range m.others {
 		if tn.Node != nil && m.holds[tn] {
 			peers = append(peers, node.Peer{
-				ID: tn.ID(), Name: tn.name, State: node.StateAlive, Run: tn.parts.Self.Contact().Run(), Roles: roleSet("db"), Tags: tn.Tags(),
+				ID: tn.ID(), Name: tn.name, State: node.StateAlive, Run: tn.parts.Self.MemberRecord().Run(), Roles: roleSet("db"), Tags: tn.Tags(),
 			})
 		}
 	}

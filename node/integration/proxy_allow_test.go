@@ -25,10 +25,10 @@ import (
 )
 
 // changeRules reloads the node after applying f to each of its routes and forwards.
-func (tn *testNode) changeRules(f func(*config.Passage)) {
+func (tn *testNode) changeRules(f func(*config.Rule)) {
 	tn.nw.t.Helper()
 	tn.cfg.Routes, tn.cfg.Forwards = slices.Clone(tn.cfg.Routes), slices.Clone(tn.cfg.Forwards)
-	for _, rules := range [][]config.Passage{tn.cfg.Routes, tn.cfg.Forwards} {
+	for _, rules := range [][]config.Rule{tn.cfg.Routes, tn.cfg.Forwards} {
 		for i := range rules {
 			f(&rules[i])
 		}
@@ -43,13 +43,13 @@ func (tn *testNode) allow(members ...*testNode) {
 	for _, m := range members {
 		ids = append(ids, m.ID().String())
 	}
-	tn.changeRules(func(p *config.Passage) { p.Allow = node.Allow(ids...) })
+	tn.changeRules(func(p *config.Rule) { p.Allow = node.Allow(ids...) })
 }
 
 // serviceStats returns the statistics of the node's only service.
 func (tn *testNode) serviceStats() core.ServiceStats {
 	tn.nw.t.Helper()
-	p, err := tn.Picture(context.Background())
+	p, err := tn.Snapshot(context.Background())
 	if err != nil || len(p.ServiceStats) != 1 {
 		tn.nw.t.Fatalf("got service stats %+v, %v; want exactly one entry", p.ServiceStats, err)
 	}
@@ -170,7 +170,7 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 
 		// A list that allows every member admits the thief. The caller's list names it, so the caller uses only the
 		// server.
-		server.changeRules(func(p *config.Passage) { p.Allow = node.Allow(config.AnyMember) })
+		server.changeRules(func(p *config.Rule) { p.Allow = node.Allow(config.AnyMember) })
 		nw.expectCall(conns[0], codes.OK) // from the thief
 		caller.allow(thief, server)
 		for range 20 {

@@ -116,7 +116,7 @@ func TestBlackHoledBackend(t *testing.T) {
 		t.Run(protocol, func(t *testing.T) {
 			var dialDelay [2]atomic.Int64 // how long a dial to each backend takes
 			twoProviders(t, func(i int, b *backend, a *testNode) {
-				for _, rules := range [][]config.Passage{a.cfg.Routes, a.cfg.Forwards} {
+				for _, rules := range [][]config.Rule{a.cfg.Routes, a.cfg.Forwards} {
 					for j := range rules {
 						rules[j].Protocol = protocol
 						rules[j].Allow = node.Allow("*")

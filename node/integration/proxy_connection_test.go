@@ -21,7 +21,7 @@ import (
 )
 
 // byConnection makes a route or forward carry whole client connections instead of single calls.
-func byConnection(p *config.Passage) { p.Balance = config.BalanceConnection }
+func byConnection(p *config.Rule) { p.Balance = config.BalanceConnection }
 
 // expectMode makes a call, and checks whether it was carried in a whole connection or proxied as a single call. The
 // backend sees a user agent only in the second case.
@@ -78,7 +78,7 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		p.own.expectDial("n0:"+backendName, node.ErrUnreachable, "carries gRPC, not TCP")
 
 		// The loss of a required role closes the connection.
-		p.far.changeRules(func(r *config.Passage) { r.Allow = node.Allow("role:app") })
+		p.far.changeRules(func(r *config.Rule) { r.Allow = node.Allow("role:app") })
 		p.expectCode("with the role", stream.ping(), codes.OK)
 		p.far.assignRoles(p.own.ID())
 		p.advance(time.Second)
@@ -106,7 +106,7 @@ func TestConnectionModeFallsBackAndReturns(t *testing.T) {
 
 		stream := p.chat(p.conn)
 		testutil.NoError(t, stream.ping())
-		p.own.changeRules(func(r *config.Passage) { r.Balance = "" })
+		p.own.changeRules(func(r *config.Rule) { r.Balance = "" })
 		p.advance(time.Second)
 		p.expectMode(p.conn, p.backend, false)
 		p.expectCode("a stream from before the change", stream.ping(), codes.OK)
@@ -122,9 +122,9 @@ func TestConnectionModeDrains(t *testing.T) {
 		"it becomes unhealthy": func(_, _ *testNode, b *backend) { b.health.Shutdown() },
 		"its route is removed": func(_, provider *testNode, _ *backend) { provider.cfg.Routes = nil; provider.reload(provider.cfg) },
 		"its route changes": func(_, provider *testNode, _ *backend) {
-			provider.changeRules(func(r *config.Passage) { r.Balance = "" })
+			provider.changeRules(func(r *config.Rule) { r.Balance = "" })
 		},
-		"the forward changes": func(own, _ *testNode, _ *backend) { own.changeRules(func(r *config.Passage) { r.Wait = true }) },
+		"the forward changes": func(own, _ *testNode, _ *backend) { own.changeRules(func(r *config.Rule) { r.Wait = true }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var nodes [3]*testNode // the two providers, and then the forward's node

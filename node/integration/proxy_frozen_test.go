@@ -83,7 +83,7 @@ func TestCallsToASilentBackendContinue(t *testing.T) {
 			return func() { go p.backend.server.GracefulStop() }
 		},
 		"its route has no health checks": func(p *proxyFixture, frozen, _ *atomic.Bool) func() {
-			p.far.changeRules(func(rule *config.Passage) { rule.NoHealthCheck = true })
+			p.far.changeRules(func(rule *config.Rule) { rule.NoHealthCheck = true })
 			return func() { frozen.Store(true) }
 		},
 	}

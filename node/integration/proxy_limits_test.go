@@ -127,7 +127,7 @@ func TestForwardExplainsWhatGRPCRefuses(t *testing.T) {
 		p.own.expectChecks("", "") // a check of all rules would turn them into findings
 
 		// The refusals say nothing about a rule with another protocol.
-		p.own.changeRules(func(r *config.Passage) { r.Protocol, r.Allow = config.ProtocolGRPCApp, config.Allow(config.AnyMember) })
+		p.own.changeRules(func(r *config.Rule) { r.Protocol, r.Allow = config.ProtocolGRPCApp, config.Allow(config.AnyMember) })
 		p.own.expectChecks(backendName, health.CauseProtocol)
 	})
 }

@@ -83,8 +83,8 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 			return l, err
 		}
 		cfg := p.own.cfg
-		cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
-		cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0", Allow: config.Allow("*")}, {Service: "a.D", Address: p.backend.at, Allow: config.Allow("*")}}
+		cfg.Routes = []config.Rule{{Service: "a.B", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
+		cfg.Forwards = []config.Rule{{Service: "a.C", Address: "127.0.0.1:0", Allow: config.Allow("*")}, {Service: "a.D", Address: p.backend.at, Allow: config.Allow("*")}}
 		if err := p.own.Reload(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "forward a.D") {
 			t.Fatalf("Reload: got %v, want an error about forward a.D", err)
 		}
@@ -104,7 +104,7 @@ func TestDrainingRouteFollowsTheNewAllowList(t *testing.T) {
 		defer newBackend.close()
 		stream := p.chat(p.conn)
 		p.expectCode("before", stream.ping(), codes.OK)
-		p.far.changeRules(func(r *config.Passage) { r.Address = newBackend.at })
+		p.far.changeRules(func(r *config.Rule) { r.Address = newBackend.at })
 		p.expectCall(p.conn, codes.OK)
 		p.expectCode("while it drains", stream.ping(), codes.OK)
 		p.far.allow() // nobody
@@ -156,13 +156,13 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 			p.backend.health.SetServingStatus(backendName, []grpc_health_v1.HealthCheckResponse_ServingStatus{notServing, serving}[i%2])
 			for range 8 {
 				p.advance(time.Second / 2)
-				records[p.far.parts.Self.Contact().Sequence] = true
+				records[p.far.parts.Self.MemberRecord().Sequence] = true
 			}
 		}
 		if len(records) < 3 || len(records) > 13 {
 			t.Errorf("a flapping backend caused %d member records in a minute, want 3 to 13", len(records))
 		}
-		p.far.changeRules(func(r *config.Passage) { r.NoHealthCheck = true })
+		p.far.changeRules(func(r *config.Rule) { r.NoHealthCheck = true })
 		p.advance(20 * time.Second)
 		p.expectCall(p.conn, codes.OK)
 	})
@@ -190,7 +190,7 @@ func TestForwardReportsHealthToWatchers(t *testing.T) {
 // passes first never reaches the backend.
 func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		p.own.changeRules(func(r *config.Passage) { r.Wait = true })
+		p.own.changeRules(func(r *config.Rule) { r.Wait = true })
 		for i, downtime := range []time.Duration{time.Second, 20 * time.Second} {
 			p.backend.close()
 			p.advance(100 * time.Millisecond)
@@ -221,10 +221,10 @@ func TestServicesShareAPort(t *testing.T) {
 		unrelated.open(p.testNetwork, "127.0.0.1:0")
 		defer unrelated.close()
 		other := p.joinServer(2, p.far, func(tn *testNode) {
-			tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at, Allow: config.Allow("*")}}
+			tn.cfg.Routes = []config.Rule{{Service: healthName, Address: unrelated.at, Allow: config.Allow("*")}}
 		})
 		defer other.stop()
-		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Passage{Service: healthName, Address: p.backend.at, Allow: config.Allow("*")})
+		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Rule{Service: healthName, Address: p.backend.at, Allow: config.Allow("*")})
 		p.far.reload(p.far.cfg)
 		p.backend.health.SetServingStatus("only.Here", grpc_health_v1.HealthCheckResponse_SERVING)
 
@@ -235,7 +235,7 @@ func TestServicesShareAPort(t *testing.T) {
 		}
 		at := free.Addr().String()
 		_ = free.Close()
-		p.own.cfg.Forwards = []config.Passage{{Service: backendName, Address: at, Allow: config.Allow("*")}, {Service: healthName, Address: at, Allow: config.Allow("*")}}
+		p.own.cfg.Forwards = []config.Rule{{Service: backendName, Address: at, Allow: config.Allow("*")}, {Service: healthName, Address: at, Allow: config.Allow("*")}}
 		p.own.reload(p.own.cfg)
 		p.waitFor(10*time.Second, "both health services are known", func() bool { return len(p.own.Serving(healthName)) == 2 })
 		defer func(old *grpc.ClientConn) { _ = old.Close() }(p.conn)
@@ -251,9 +251,9 @@ func TestServicesShareAPort(t *testing.T) {
 // server knows only its own. Reflection fails, and says why.
 func TestTwoServersShareAPort(t *testing.T) {
 	const healthName, reflectionName, bankName = "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "bank.Api"
-	rules := func(address string, services ...string) (all []config.Passage) {
+	rules := func(address string, services ...string) (all []config.Rule) {
 		for _, service := range append(services, healthName, reflectionName) {
-			all = append(all, config.Passage{Service: service, Address: address, Allow: config.Allow("*")})
+			all = append(all, config.Rule{Service: service, Address: address, Allow: config.Allow("*")})
 		}
 		return all
 	}
@@ -295,7 +295,7 @@ func TestTwoServersShareAPort(t *testing.T) {
 		_, err := ask(p.t.Context(), p.conn, "/"+reflectionName+"/ServerReflectionInfo", "")
 		p.expectCode("reflection", err, codes.Unavailable)
 		expectContains(t, "the error of reflection", err.Error(), "give each server its own port")
-		if got := p.own.parts.Services.Forwards.Check(p.t.Context(), config.Passage{Service: reflectionName, Address: at, Allow: config.Allow("*")})[0]; got.Reason != reason.SplitPort {
+		if got := p.own.parts.Services.Forwards.Check(p.t.Context(), config.Rule{Service: reflectionName, Address: at, Allow: config.Allow("*")})[0]; got.Reason != reason.SplitPort {
 			t.Errorf("the check of reflection: got %+v, want the reason split_port", got)
 		}
 	})

@@ -133,9 +133,9 @@ func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
-		shortLeafLife := func(tn *testNode) { tn.cfg.Leaf.Life, tn.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
-		provider := nw.startFounder(routing(b), shortLeafLife)
-		caller, err := nw.joinWithToken(1, provider.newStandingToken(9*time.Minute), provider, forwarding, shortLeafLife)
+		shortCertificateLife := func(tn *testNode) { tn.cfg.Leaf.Life, tn.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
+		provider := nw.startFounder(routing(b), shortCertificateLife)
+		caller, err := nw.joinWithToken(1, provider.newStandingToken(9*time.Minute), provider, forwarding, shortCertificateLife)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,7 +165,7 @@ func TestManyForwardsToOnePeer(t *testing.T) {
 		cfg := p.own.cfg
 		// A different allow list makes each of these rules distinct.
 		for i := range 20 {
-			cfg.Forwards = append(cfg.Forwards, config.Passage{Service: backendName, Address: "127.0.0.1:0", Allow: node.Allow("*", pki.ID{byte(i)}.String())})
+			cfg.Forwards = append(cfg.Forwards, config.Rule{Service: backendName, Address: "127.0.0.1:0", Allow: node.Allow("*", pki.ID{byte(i)}.String())})
 		}
 		p.own.reload(cfg)
 		var chats []chat

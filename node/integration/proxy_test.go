@@ -201,14 +201,14 @@ func local(tn *testNode) {
 // routing configures a node with a route to b.
 func routing(b *backend) func(*testNode) {
 	return func(tn *testNode) {
-		tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at, Allow: config.Allow("*")}}
+		tn.cfg.Routes = []config.Rule{{Service: backendName, Address: b.at, Allow: config.Allow("*")}}
 	}
 }
 
 // forwarding configures a node with a forward to the backend's service.
 func forwarding(tn *testNode) {
 	local(tn)
-	tn.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
+	tn.cfg.Forwards = []config.Rule{{Service: backendName, Address: "127.0.0.1:0", Allow: config.Allow("*")}}
 }
 
 // A proxyFixture has a backend behind a route on the node far, and a client connection to a forward on the node own.
@@ -530,7 +530,7 @@ func TestProxySizeLimits(t *testing.T) {
 func TestRouteConflictsWithAGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
-		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
+		a.cfg.Routes = []config.Rule{{Service: "test.Echo", Address: "127.0.0.1:9", Allow: config.Allow("*")}}
 		_, err := node.Start(nw.t.Context(), a.dir, a.cfg, node.Options{Services: new(echoService).register, Allow: openServices})
 		if want := `start node: route "test.Echo": the program already serves it, as a gRPC service or through Node.Listen`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -37,7 +37,7 @@ func (tn *testNode) loadInTwoBatches(samples ...[]float32) (node.Loaded, error) 
 // peerRecord returns the node's record of a peer, or nil if it has none.
 func (tn *testNode) peerRecord(t *testing.T, id pki.ID) *gossip.Peer {
 	t.Helper()
-	p, err := tn.Picture(context.Background())
+	p, err := tn.Snapshot(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,11 +139,11 @@ func TestApplicationPublishes(t *testing.T) {
 			nw.advance(time.Second)
 		}
 		peer := a.peerRecord(t, b.ID())
-		if peer == nil || !peer.Comparable || peer.Distance <= 0 || len(peer.Summary.Mean) != 128 {
+		if peer == nil || !peer.Comparable || peer.Divergence <= 0 || len(peer.Summary.Mean) != 128 {
 			t.Fatalf("got peer %+v, want a comparable signature with a positive divergence and a summary of 128 means", peer)
 		}
 		s, err := a.parts.Admin().ShowSignature(context.Background(), b.ID())
-		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Distance-peer.Distance) > 0.1 {
+		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Divergence-peer.Divergence) > 0.1 {
 			t.Errorf("ShowSignature = %+v, %v; want the full published signature", s, err)
 		}
 
@@ -191,7 +191,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 		// wantHash has a start a gossip exchange with b, and checks the hash in the response.
 		wantHash := func(want uint64) {
 			t.Helper()
-			exchange := gossip.Send{To: b.ID(), Addresses: b.parts.Self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
+			exchange := gossip.Send{To: b.ID(), Addresses: b.parts.Self.MemberRecord().Addresses, Request: gossip.ExchangeRequest{}}
 			answer, err := a.parts.Self.Member().Ask(ctx, exchange)
 			if resp, ok := answer.(gossip.ExchangeResponse); !ok || resp.DataHash != want {
 				t.Errorf("got hash %d, error %v; want %d", resp.DataHash, err, want)

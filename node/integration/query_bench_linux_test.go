@@ -132,8 +132,8 @@ func BenchmarkPeers(b *testing.B) {
 				return len(peers), err
 			})
 			measure("snapshot", func() (int, error) {
-				picture, err := n.Picture(b.Context())
-				return len(picture.Gossip.Peers), err
+				snapshot, err := n.Snapshot(b.Context())
+				return len(snapshot.Gossip.Peers), err
 			})
 		})
 	}

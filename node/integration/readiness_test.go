@@ -60,7 +60,7 @@ func (p *checkedEcho) serve(tn *testNode) { tn.services = p.register }
 // withEchoForward configures a node to forward test.Echo.
 func withEchoForward(tn *testNode) {
 	local(tn)
-	tn.cfg.Forwards = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:0", Allow: node.Allow("*")}}
+	tn.cfg.Forwards = []config.Rule{{Service: "test.Echo", Address: "127.0.0.1:0", Allow: node.Allow("*")}}
 }
 
 // awaitProviders waits until the node lists the given number of available providers of a service.
@@ -160,7 +160,7 @@ func TestNotServingFromTheStart(t *testing.T) {
 		provider := nw.joinServer(1, caller, program.serve)
 		expectOffers := func(when string) {
 			want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection"}
-			if got := provider.parts.Self.Contact().Serves; !slices.Equal(got, want) {
+			if got := provider.parts.Self.MemberRecord().Serves; !slices.Equal(got, want) {
 				t.Errorf("%s: the node advertises %q, want %q", when, got, want)
 			}
 		}
@@ -279,7 +279,7 @@ func TestClientModeEndsPolling(t *testing.T) {
 		client := nw.joinClient(1, nw.startFounder(), program.serve)
 		before := program.checks.Load()
 		nw.settle()
-		if got, offers := program.checks.Load(), client.parts.Self.Contact().AllOffers(); got != before || len(offers) > 0 {
+		if got, offers := program.checks.Load(), client.parts.Self.MemberRecord().AllOffers(); got != before || len(offers) > 0 {
 			nw.t.Errorf("got %d further checks and the offers %v, want none", got-before, offers)
 		}
 	})

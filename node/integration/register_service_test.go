@@ -131,7 +131,7 @@ func TestInvalidServiceInSetupFailsStart(t *testing.T) {
 		}
 
 		opt := node.Options{Setup: registerEcho, Allow: openServices}
-		tn.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:1", Allow: node.Allow()}}
+		tn.cfg.Routes = []config.Rule{{Service: "test.Echo", Address: "127.0.0.1:1", Allow: node.Allow()}}
 		expectErrorContains(nw.t, tn.startWith(nw.t.Context(), opt), "already serves it")
 		tn.cfg.Routes = nil
 		testutil.NoError(nw.t, tn.startWith(nw.t.Context(), opt))

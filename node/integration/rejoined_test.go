@@ -131,7 +131,7 @@ func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{client}, 4)
 		// Evicting the first server also evicts the other two, which joined through it.
 		testutil.NoError(t, root.Evict(context.Background(), servers[0].ID(), ""))
-		nw.waitFor(2*time.Minute, "the client has the evictions", func() bool { return client.parts.Self.Trust().Rulings.Names(servers[0].ID()) })
+		nw.waitFor(2*time.Minute, "the client has the evictions", func() bool { return client.parts.Self.Trust().Revocations.Names(servers[0].ID()) })
 		stopAll(append(servers, root, client))
 	})
 }
@@ -152,7 +152,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(root.parts.Admin().Rule(ctx, core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Admin().ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.
@@ -165,7 +165,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		parent.offline.Store(false)
 		nw.waitForAlivePeers(5*time.Minute, []*testNode{root, parent, child}, 2)
 		nw.advance(time.Minute)
-		if !parent.parts.Self.Trust().Rulings.Names(evictedEarlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
+		if !parent.parts.Self.Trust().Revocations.Names(evictedEarlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
 			t.Errorf("want the earlier eviction to stand and no new one; the child saw the evictions %q",
 				child.eventDetails(gossip.KindEvicted))
 		}
@@ -187,14 +187,14 @@ func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 		// The rogue forges a chain that makes the victim its descendant, and signs an eviction of the victim.
 		forged := testutil.Must(rogue.parts.Self.Member().Chain().Admit(
 			rogue.parts.Self.Identity, victim.parts.Self.Identity.Key(), pki.Nomination{Mode: pki.Server}, time.Now()))
-		eviction := testutil.Must(pki.Ruling{Node: victim.ID(), Out: true, Version: 1}.Seal(rogue.parts.Self.Identity, rogue.parts.Self.Member().Genesis.Network()))
+		eviction := testutil.Must(pki.Revocation{Node: victim.ID(), Out: true, Version: 1}.Sign(rogue.parts.Self.Identity, rogue.parts.Self.Member().Genesis.Network()))
 
 		// The root receives the forged chain and a false former name, as if a peer had reported them.
 		testutil.NoError(t, root.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
 			m.RecordAdmissions(now, []records.Admission{{Chain: forged}, {Chain: victim.parts.Self.Member().Chain(), Former: []string{"fake"}}})
 		}))
-		testutil.NoError(t, rogue.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
-		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.parts.Self.Trust().Rulings.Names(victim.ID()) })
+		testutil.NoError(t, rogue.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.ApplyRevocation(now, eviction) }))
+		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.parts.Self.Trust().Revocations.Names(victim.ID()) })
 
 		// An allow list still accepts the victim's ID.
 		testutil.NoError(t, root.parts.Self.Authorize(node.Allow(victim.ID().String()), victim.parts.Self.Member().Chain()))

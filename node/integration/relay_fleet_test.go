@@ -78,13 +78,13 @@ func (n *natNetwork) expectIdleFleet() {
 // Within 30 s of a restart of its only relay, a fleet is idle and connected again, and an edge has the same member record.
 func TestRelayOfAFleetRestarts(t *testing.T) {
 	runFleet(t, testenv.ByTier(0, 34, 96), func(n *natNetwork, pub *testNode) {
-		record := n.edges[0].parts.Self.Contact()
+		record := n.edges[0].parts.Self.MemberRecord()
 		pub.stop()
 		n.advance(time.Second)
 		pub.start()
 		n.relayedRate("restarted", 30*time.Second)
 		n.expectIdleFleet()
-		if n.edges[0].parts.Self.Contact() != record {
+		if n.edges[0].parts.Self.MemberRecord() != record {
 			t.Error("the restart changed an edge's member record")
 		}
 	})

@@ -67,10 +67,10 @@ func (n *natNetwork) rawCall(from *attacker, relay, edge *testNode) chan error {
 
 // attach asks a relay to accept the attacker as an edge with the given member record. It returns the stream, and the error
 // of the relay's first response.
-func (a *attacker) attach(relay *testNode, contact *view.Contact) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
+func (a *attacker) attach(relay *testNode, record *view.MemberRecord) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
 	stream, err := a.gossip(relay).Relay(a.nw.t.Context())
 	if err == nil {
-		_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(contact.Sealed)})
+		_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(record.Envelope)})
 		_, err = stream.Recv()
 	}
 	return stream, err
@@ -84,11 +84,11 @@ func TestWhoMayUseARelay(t *testing.T) {
 		member := n.admittedAttacker("10.9.0.1", pub, pki.Server)
 		client := n.admittedAttacker("10.9.0.2", pub, pki.Client)
 		outsider := n.unauthenticatedAttacker("10.9.0.3", pub)
-		_, err := client.attach(pub, client.contact())
+		_, err := client.attach(pub, client.memberRecord())
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
-		_, err = outsider.attach(pub, outsider.contact())
+		_, err = outsider.attach(pub, outsider.memberRecord())
 		n.expectCode("a non-member as an edge", err, codes.PermissionDenied)
-		_, err = member.attach(pub, n.edges[0].parts.Self.Contact())
+		_, err = member.attach(pub, n.edges[0].parts.Self.MemberRecord())
 		n.expectCode("a member with another's record", err, codes.InvalidArgument)
 
 		_, err = transport.Ping(n.t.Context(), outsider.through(pub.Info().Gossip, n.edges[0].ID()))
@@ -98,7 +98,7 @@ func TestWhoMayUseARelay(t *testing.T) {
 		}
 
 		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
-		_, err = member.attach(pub, member.contact())
+		_, err = member.attach(pub, member.memberRecord())
 		n.expectCode("an edge of a node that does not offer", err, codes.FailedPrecondition)
 	})
 }
@@ -133,7 +133,7 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 	front := listen()
 	server := transport.NewGossipServer(transport.ServerConfig{Source: liar, Registry: liar.registry})
 	(&transport.GossipService{Gate: wire.NewGate(liar.genesis), Registry: liar.registry, Relaying: transport.Relaying{
-		Hub: hub, Source: liar, Attached: func(*view.Contact) {}, Detached: func(pki.ID) {},
+		Hub: hub, Source: liar, Attached: func(*view.MemberRecord) {}, Detached: func(pki.ID) {},
 	}}).AddTo(server)
 	go func() { _ = server.Serve(port) }()
 	n.t.Cleanup(server.Stop)
@@ -150,9 +150,9 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 	// Connect the edge to the relay.
 	link := &transport.RelayLink{
 		Config: transport.PoolConfig{Source: edge.parts.Self, Registry: edge.parts.Self.Member().Registry, Dial: edge.dial},
-		Port:   edge.parts.Relays.Port, Contact: edge.parts.Self.Contact, Up: func(gossip.RelayState) {},
+		Port:   edge.parts.Relays.Port, MemberRecord: edge.parts.Self.MemberRecord, Up: func(gossip.RelayState) {},
 	}
-	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
+	link.Relay.Store(liar.memberRecord(func(c *view.MemberRecord) { c.Addresses = []string{port.Addr().String()} }))
 	go func() { _ = link.Run(n.t.Context()) }()
 	n.advance(time.Second)
 	return front.Addr().String()
@@ -177,7 +177,7 @@ func TestRelayCannotClaimLoopback(t *testing.T) {
 		client := gossippb.NewGossipClient(caller.through(n.lyingRelay(edge, netip.MustParseAddr("127.0.0.1")), edge.ID()))
 		_, err = client.Reach(n.t.Context(), &gossippb.ReachRequest{Address: loopback.Addr().String()})
 		n.expectCode("Reach", err, codes.ResourceExhausted)
-		resp, err := client.Join(n.t.Context(), &gossippb.JoinRequest{Contact: wire.Envelope(caller.contact().Sealed)})
+		resp, err := client.Join(n.t.Context(), &gossippb.JoinRequest{Contact: wire.Envelope(caller.memberRecord().Envelope)})
 		if err != nil || resp.GetObservedAddress() != "" {
 			t.Errorf("the edge observed the caller at %q: %v", resp.GetObservedAddress(), err)
 		}
@@ -232,10 +232,10 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 		},
 		"expired": func(n *natNetwork, _ *attacker) { n.advance(10 * time.Minute) },
 		"revoked": func(n *natNetwork, edge *attacker) {
-			c := edge.contact(func(c *view.Contact) {
+			c := edge.memberRecord(func(c *view.MemberRecord) {
 				c.Epoch, c.MinEpoch, c.Incarnation = math.MaxUint32, math.MaxUint32, math.MaxUint32
 			})
-			_, _ = edge.gossip(n.public[0]).Push(n.t.Context(), &gossippb.PushRequest{Contacts: []*gossippb.Envelope{wire.Envelope(c.Sealed)}})
+			_, _ = edge.gossip(n.public[0]).Push(n.t.Context(), &gossippb.PushRequest{Contacts: []*gossippb.Envelope{wire.Envelope(c.Envelope)}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -245,7 +245,7 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 				pod := n.joinManyWithToken(1, 1, pub.newStandingToken(2*time.Minute), pub)[0]
 				edge := n.unauthenticatedAttacker("10.9.0.1", pub)
 				edge.identity, edge.chain = n.root(pod)
-				epoch := pod.parts.Self.Contact().Epoch
+				epoch := pod.parts.Self.MemberRecord().Epoch
 				pod.stop()
 				edge.mint(epoch, time.Hour)
 				n.advance(time.Second)
@@ -267,7 +267,7 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 // holdConnection attaches an edge to the relay at, and opens a connection to the edge through it. The edge picks the
 // connection up and reports its caller as authenticated. Neither end closes the connection.
 func (n *natNetwork) holdConnection(edge *attacker, at *testNode) {
-	stream, err := edge.attach(at, edge.contact())
+	stream, err := edge.attach(at, edge.memberRecord())
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -102,7 +102,7 @@ func TestRelayLeavesAndTakesADetour(t *testing.T) {
 		n.advance(10 * time.Second)
 		before := second.parts.Self.Member().Registry.Relayed()[edge.ID()]
 		otherEnded := second.openStream(edge)
-		second.parts.Self.Member().Pool.PreferDirect(n.t.Context(), edge.ID(), edge.parts.Self.Contact().Paths())
+		second.parts.Self.Member().Pool.PreferDirect(n.t.Context(), edge.ID(), edge.parts.Self.MemberRecord().Paths())
 		expectVia("after another check", second)
 		if after := second.parts.Self.Member().Registry.Relayed()[edge.ID()]; len(after) != len(before) {
 			n.t.Errorf("connections for programs: got %v, want still %v", after, before)

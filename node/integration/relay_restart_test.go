@@ -25,7 +25,7 @@ func TestEdgeKeepsARelayThatRestartsOften(t *testing.T) {
 			port := transport.NewPort(testutil.Must(member.host.Listen(address)), transport.NewGate(transport.GateConfig{}), hub)
 			server := transport.NewGossipServer(transport.ServerConfig{Source: member, Registry: member.registry})
 			(&transport.GossipService{Gate: wire.NewGate(member.genesis), Registry: member.registry, Relaying: transport.Relaying{
-				Hub: hub, Source: member, Attached: func(*view.Contact) {}, Detached: func(pki.ID) {},
+				Hub: hub, Source: member, Attached: func(*view.MemberRecord) {}, Detached: func(pki.ID) {},
 			}}).AddTo(server)
 			go func() { _ = server.Serve(port) }()
 			n.t.Cleanup(server.Stop)
@@ -36,9 +36,9 @@ func TestEdgeKeepsARelayThatRestartsOften(t *testing.T) {
 
 		link := &transport.RelayLink{
 			Config: transport.PoolConfig{Source: edge.parts.Self, Registry: edge.parts.Self.Member().Registry, Dial: edge.dial},
-			Port:   edge.parts.Relays.Port, Contact: edge.parts.Self.Contact, Up: func(gossip.RelayState) {},
+			Port:   edge.parts.Relays.Port, MemberRecord: edge.parts.Self.MemberRecord, Up: func(gossip.RelayState) {},
 		}
-		link.Relay.Store(member.contact(func(c *view.Contact) { c.Addresses = []string{address} }))
+		link.Relay.Store(member.memberRecord(func(c *view.MemberRecord) { c.Addresses = []string{address} }))
 		var lost atomic.Pointer[transport.RelayError]
 		go func() { lost.Store(link.Run(n.t.Context())) }()
 		n.advance(time.Second)

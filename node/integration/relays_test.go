@@ -247,10 +247,10 @@ func TestTokenOfARelayedMember(t *testing.T) {
 func TestReachableNetworkUsesNoRelay(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
-		before := n.public[0].parts.Self.Contact()
+		before := n.public[0].parts.Self.MemberRecord()
 		n.advance(90 * time.Second)
 		for _, a := range n.all() {
-			if s := a.gossipSnapshot(); s.Relay.Needed || s.Relay.Pending || len(a.eventDetails(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
+			if s := a.gossipSnapshot(); s.Relay.Needed || s.Relay.Pending || len(a.eventDetails(gossip.KindRelay)) > 0 || !s.MemberRecord.OffersRelay {
 				t.Errorf("%s has the relay state %+v and events %q, want it to offer a relay and need none",
 					a.name, s.Relay, a.eventDetails(gossip.KindRelay))
 			}
@@ -260,7 +260,7 @@ func TestReachableNetworkUsesNoRelay(t *testing.T) {
 				}
 			}
 		}
-		if n.public[0].parts.Self.Contact() != before {
+		if n.public[0].parts.Self.MemberRecord() != before {
 			t.Error("the member record changed")
 		}
 	})
@@ -408,7 +408,7 @@ func TestNamedRelays(t *testing.T) {
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
 		n.advance(time.Second)
-		if len(edge.parts.Self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
+		if len(edge.parts.Self.MemberRecord().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
 			t.Error("the relay is still in use")
 		}
 		go closePort()
@@ -558,8 +558,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 		edge := n.addEdge(dropPickups(func(relay.Opening) bool { return true }))
 		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
 		n.advance(time.Minute)
-		if _, ready := edge.diagnosis(); ready || len(edge.parts.Self.Contact().Relays) > 0 {
-			t.Errorf("the node is ready, or advertises %v", edge.parts.Self.Contact().Relays)
+		if _, ready := edge.diagnosis(); ready || len(edge.parts.Self.MemberRecord().Relays) > 0 {
+			t.Errorf("the node is ready, or advertises %v", edge.parts.Self.MemberRecord().Relays)
 		}
 	})
 }
@@ -686,7 +686,7 @@ func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
 		edge.stop()
 		edge.start()
 		n.waitFor(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
-		if len(edge.parts.Self.Contact().Relays) == 0 {
+		if len(edge.parts.Self.MemberRecord().Relays) == 0 {
 			t.Error("the edge reports healthy before it has a relay")
 		}
 	})

@@ -27,8 +27,8 @@ var reloads = map[string]struct {
 	"services": {
 		func(c *config.Config) { c.Seeds = []string{"mesh.example:7401"} },
 		func(f, n *testNode) bool {
-			list, err := n.parts.Admin().Services(context.Background())
-			return err == nil && len(list) == 1 && list[0].Origin == "config" && list[0].Visits > 0 && len(f.peer(n.ID()).Services) == 1
+			list, err := n.parts.Admin().SeedAddresses(context.Background())
+			return err == nil && len(list) == 1 && list[0].Origin == "config" && list[0].Visits > 0 && len(f.peer(n.ID()).Seeds) == 1
 		},
 	},
 	"gossip.advertise": {
@@ -88,15 +88,15 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 				f := nw.startFounder()
 				n := nw.joinServer(1, f)
 				nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
-				before := *n.parts.Self.Contact()
+				before := *n.parts.Self.MemberRecord()
 				cfg := n.cfg
 				reload.change(&cfg)
 				n.reload(cfg)
 				nw.waitFor(30*time.Second, "the setting takes effect", func() bool { return reload.seen(f, n) })
 				n.reload(n.cfg) // back to the original settings
 				nw.advance(2 * time.Second)
-				after := f.peer(n.ID()).Contact
-				if after.Name != before.Name || !slices.Equal(after.Addresses, before.Addresses) || !slices.Equal(after.Services, before.Services) {
+				after := f.peer(n.ID()).MemberRecord
+				if after.Name != before.Name || !slices.Equal(after.Addresses, before.Addresses) || !slices.Equal(after.Seeds, before.Seeds) {
 					t.Errorf("after undoing the change: got the member record %+v, want one like %+v", after, before)
 				}
 				if f.alivePeers() != 1 || n.alivePeers() != 1 {
@@ -113,7 +113,7 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 func TestReloadRefusals(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		before := *f.parts.Self.Contact()
+		before := *f.parts.Self.MemberRecord()
 		wrong := f.cfg
 		wrong.Name = "Not a name"
 		expectErrorContains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
@@ -124,10 +124,10 @@ func TestReloadRefusals(t *testing.T) {
 		}
 		expectErrorContains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		nw.advance(2 * time.Second)
-		if now := f.parts.Self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
+		if now := f.parts.Self.MemberRecord(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Seeds) > 0 {
 			t.Errorf("a refused configuration changed the member record: %+v", now)
 		}
-		if err := f.parts.Admin().AddService(context.Background(), "added.example:7401"); err != nil {
+		if err := f.parts.Admin().AddSeed(context.Background(), "added.example:7401"); err != nil {
 			t.Error(err)
 		}
 
@@ -137,14 +137,14 @@ func TestReloadRefusals(t *testing.T) {
 		needsRestart.Leaf.Life = time.Hour
 		needsRestart.Seeds = []string{"mesh.example:7401"}
 		f.reload(needsRestart)
-		if got := f.parts.Self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
+		if got := f.parts.Self.MemberRecord().Seeds; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
 			t.Errorf("got seed addresses %v, want the added and the configured one", got)
 		}
 		if _, err := f.Rotate(context.Background(), false); err != nil {
 			t.Error(err)
 		}
-		if leaf := f.parts.Self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
-			t.Errorf("leaf.life took effect without a restart: the certificate lasts %s", leaf.NotAfter.Sub(leaf.NotBefore))
+		if cert := f.parts.Self.Certificate().Claims; cert.NotAfter.Sub(cert.NotBefore) < 24*time.Hour {
+			t.Errorf("leaf.life took effect without a restart: the certificate lasts %s", cert.NotAfter.Sub(cert.NotBefore))
 		}
 
 		// A reload before the join.

@@ -94,7 +94,7 @@ func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
 			nw.advance(20 * time.Millisecond)
 		}
 		nw.advance(10 * time.Second)
-		saved := testutil.Must(nodes[1].parts.Dir.Rulings(nodes[1].genesis()))
+		saved := testutil.Must(nodes[1].parts.Dir.Revocations(nodes[1].genesis()))
 		if writes := nodes[1].parts.Loop.Counts().Saves - before; writes > 12 || len(saved) != count {
 			t.Errorf("%d writes saved %d of %d records, want all in at most 12 writes", writes, len(saved), count)
 		}
@@ -147,11 +147,11 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	// Remove the role, or evict if the list allows everyone. Sign directly, because SetRoles and Evict would wait for the
 	// sleeper.
 	testutil.NoError(nw.t, root.parts.Loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
-		if version := (pki.Ruling{}).Next(now); list != "*" {
+		if version := (pki.Revocation{}).Next(now); list != "*" {
 			_ = m.SignGrants(now, pki.Grant{Chain: removed.parts.Self.Member().Chain().Hash(), Version: version})
 		} else {
-			r := pki.Ruling{Sealer: root.parts.Self.Identity.Key(), Node: removed.ID(), Out: true, Version: version}
-			_ = m.Rule(now, testutil.Must(r.Seal(root.parts.Self.Identity, root.genesis().Network())))
+			r := pki.Revocation{Signer: root.parts.Self.Identity.Key(), Node: removed.ID(), Out: true, Version: version}
+			_ = m.ApplyRevocation(now, testutil.Must(r.Sign(root.parts.Self.Identity, root.genesis().Network())))
 		}
 	}))
 

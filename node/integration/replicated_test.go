@@ -193,7 +193,7 @@ func TestOnlyActivePeersAreCompared(t *testing.T) {
 			nw.waitFor(time.Minute, n.name+" reports no divergence", func() bool {
 				s := n.gossipSnapshot()
 				wrong := func(p gossip.Peer) bool {
-					return p.Distance >= 0.0001 || p.Comparable != p.Active || (p.DataSync == gossip.SyncSame) != p.Active
+					return p.Divergence >= 0.0001 || p.Comparable != p.Active || (p.DataSync == gossip.SyncSame) != p.Active
 				}
 				return s.DataSync == gossip.SyncSame && !slices.ContainsFunc(s.Peers, wrong)
 			})

@@ -68,13 +68,13 @@ func runPath(t *testing.T, layout pathLayout, random *rand.Rand, f func(n *pathN
 // providerOf configures the provider.
 func (n *pathNetwork) providerOf(layout pathLayout) func(*testNode) {
 	return func(tn *testNode) {
-		route := config.Passage{
+		route := config.Rule{
 			Service: "echo", Protocol: config.ProtocolTCP, Address: n.backend.Addr().String(), Allow: node.Allow("*"), NoHealthCheck: true,
 		}
 		if layout.held {
 			route.Hold = time.Hour
 		}
-		tn.cfg.Routes = []config.Passage{route}
+		tn.cfg.Routes = []config.Rule{route}
 		if layout.relayed {
 			n.behindFounder(tn)
 		}
@@ -85,7 +85,7 @@ func (n *pathNetwork) providerOf(layout pathLayout) func(*testNode) {
 }
 
 func forwardEcho(tn *testNode) {
-	tn.cfg.Forwards = []config.Passage{{Service: "echo", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: node.Allow("*")}}
+	tn.cfg.Forwards = []config.Rule{{Service: "echo", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: node.Allow("*")}}
 }
 
 // upTo returns a random duration below limit.

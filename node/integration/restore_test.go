@@ -213,7 +213,7 @@ func TestRolledBackNodeRejoins(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.settle()
-		before := f.peer(n1.ID()).Contact
+		before := f.peer(n1.ID()).MemberRecord
 
 		// Restore the backup, which predates the use of the token.
 		n1.stop()
@@ -221,7 +221,7 @@ func TestRolledBackNodeRejoins(t *testing.T) {
 		n1.start()
 		took := nw.waitForAlivePeers(20*time.Second, []*testNode{f, n1, n2}, 2)
 		t.Logf("listed again after %s", took)
-		if now := f.peer(n1.ID()).Contact; now.Sequence <= before.Sequence || now.Incarnation <= before.Incarnation {
+		if now := f.peer(n1.ID()).MemberRecord; now.Sequence <= before.Sequence || now.Incarnation <= before.Incarnation {
 			t.Errorf("got sequence %d after %d and incarnation %d after %d, want both to increase",
 				now.Sequence, before.Sequence, now.Incarnation, before.Incarnation)
 		}
@@ -256,18 +256,18 @@ func TestRestoredWithinTheSecond(t *testing.T) {
 			}
 		}
 		nw.advance(100 * time.Millisecond)
-		minEpoch := b.parts.Self.Contact().MinEpoch
+		minEpoch := b.parts.Self.MemberRecord().MinEpoch
 		b.stop()
 		b.dir = backup
 		b.start()
-		if epoch := b.parts.Self.Leaf().Claims.Epoch; epoch >= minEpoch {
+		if epoch := b.parts.Self.Certificate().Claims.Epoch; epoch >= minEpoch {
 			t.Fatalf("the restored node starts with epoch %d, and the minimum is %d, so the test shows nothing", epoch, minEpoch)
 		}
 		took := nw.waitForAlivePeers(20*time.Second, nodes, 2)
 		t.Logf("alive again after %s", took)
-		acceptedEpoch := b.parts.Self.Contact().Epoch
+		acceptedEpoch := b.parts.Self.MemberRecord().Epoch
 		nw.advance(time.Minute)
-		if got := b.parts.Self.Contact().Epoch; got < minEpoch || got != acceptedEpoch {
+		if got := b.parts.Self.MemberRecord().Epoch; got < minEpoch || got != acceptedEpoch {
 			t.Errorf("got epoch %d, and %d a minute later; want a stable one of at least %d", acceptedEpoch, got, minEpoch)
 		}
 		stopAll(nodes)
@@ -289,9 +289,9 @@ func TestChainsAreVerifiedOnce(t *testing.T) {
 		}
 		nw.waitForAlivePeers(20*time.Second, nodes, 2)
 		for _, n := range nodes {
-			if counts := n.parts.Self.Member().Gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
+			if counts := n.parts.Self.Member().Gate.Counts(); counts.Chains != 0 || counts.MemberRecords < 2 {
 				t.Errorf("%s verified %d chains and %d member records, want 0 and at least 2",
-					n.name, counts.Chains, counts.Contacts)
+					n.name, counts.Chains, counts.MemberRecords)
 			}
 		}
 		stopAll(nodes)

@@ -16,16 +16,16 @@ import (
 // A thief has stolen a node's certificate and its key from the node's memory.
 type thief struct {
 	transport.Source
-	stolen *pki.Leaf
+	stolen *pki.Certificate
 }
 
-func (t thief) Leaf() *pki.Leaf { return t.stolen }
+func (t thief) Certificate() *pki.Certificate { return t.stolen }
 
 // call pings the victim with the stolen certificate, on a pooled connection that stays open.
 func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	c := victim.parts.Self.Contact()
+	c := victim.parts.Self.MemberRecord()
 	conn, err := pool.Conn(c.ID, c.Paths())
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
@@ -51,7 +51,7 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		nw.waitForAlivePeers(30*time.Second, nodes, 7)
 		owner := nodes[3]
 		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
-		th := thief{owner.parts.Self, owner.parts.Self.Leaf()}
+		th := thief{owner.parts.Self, owner.parts.Self.Certificate()}
 		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
 		defer pool.Close()
 		others := append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
@@ -64,7 +64,7 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rotated.MinEpoch != rotated.Leaf.Epoch || rotated.Redialled == 0 {
+		if rotated.MinEpoch != rotated.Certificate.Epoch || rotated.Redialled == 0 {
 			t.Errorf("Rotate = %+v, want the minimum epoch raised to the new one, and connections redialed", rotated)
 		}
 		took := nw.waitFor(2*time.Second, "every other node refuses the stolen certificate", func() bool {
@@ -111,18 +111,18 @@ func TestRotationReachesPeers(t *testing.T) {
 		a := nw.startFounder()
 		b := nw.joinServer(1, a)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
-		before := b.parts.Self.Leaf().Claims
+		before := b.parts.Self.Certificate().Claims
 		nw.advance(2 * time.Second)
 		out, err := b.Rotate(context.Background(), false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if out.Leaf.Epoch <= before.Epoch || out.Leaf.Hash == before.Hash || out.MinEpoch != 0 {
+		if out.Certificate.Epoch <= before.Epoch || out.Certificate.Hash == before.Hash || out.MinEpoch != 0 {
 			t.Errorf("Rotate = %+v, want a new certificate with an epoch above %d, and no minimum epoch", out, before.Epoch)
 		}
 		nw.waitFor(2*time.Second, "the peer sees the new epoch", func() bool {
-			p, err := a.Picture(context.Background())
-			return err == nil && p.Gossip.Peers[0].Epoch == out.Leaf.Epoch
+			p, err := a.Snapshot(context.Background())
+			return err == nil && p.Gossip.Peers[0].Epoch == out.Certificate.Epoch
 		})
 		if got := a.alivePeers(); got != 1 {
 			t.Errorf("got %d alive peers after a rotation, want 1", got)
@@ -173,7 +173,7 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 		nw.waitForAlivePeers(30*time.Second, nodes, 5)
 		var backends []string
 		for _, a := range nodes {
-			backends = append(backends, a.parts.Self.Contact().Addresses[0])
+			backends = append(backends, a.parts.Self.MemberRecord().Addresses[0])
 		}
 		stopAll(nodes)
 		stop := runLoadBalancer(t, nw, seedAddress, backends)
@@ -204,7 +204,7 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 // led to the node itself, and otherwise 0.
 func checkSeed(t *testing.T, a *testNode, seedAddress string) (self int) {
 	t.Helper()
-	p, err := a.Picture(context.Background())
+	p, err := a.Snapshot(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func checkSeed(t *testing.T, a *testNode, seedAddress string) (self int) {
 			}
 		}
 	}
-	list, err := a.parts.Admin().Services(context.Background())
+	list, err := a.parts.Admin().SeedAddresses(context.Background())
 	if err != nil || len(list) != 1 || list[0].Address != seedAddress || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
 		t.Errorf("%s: got seed addresses %+v, %v; want the configured one, visited without an error", a.name, list, err)
 		return 0
@@ -237,13 +237,13 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		b := nw.joinServer(1, a)
 		nodes := []*testNode{a, b}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		if err := a.parts.Admin().AddService(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Admin().AddSeed(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		// peerLists returns a condition that holds when b lists want seed addresses, which it has learned from a.
 		peerLists := func(want int) func() bool {
 			return func() bool {
-				list, err := b.parts.Admin().Services(context.Background())
+				list, err := b.parts.Admin().SeedAddresses(context.Background())
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
@@ -252,11 +252,11 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		a.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", peerLists(1))
-		if err := a.parts.Admin().RemoveService(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Admin().RemoveSeed(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", peerLists(0))
-		if err := a.parts.Admin().RemoveService(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
+		if err := a.parts.Admin().RemoveSeed(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removing the seed address again: got %v, want an error", err)
 		}
 		stopAll(nodes)
@@ -275,9 +275,9 @@ func TestObservedAddress(t *testing.T) {
 			nodes := []*testNode{a, b, inner}
 			nw.waitForAlivePeers(30*time.Second, nodes, 2)
 			nw.advance(10 * time.Second)
-			privateAddress := inner.parts.Self.Contact().Addresses[0]
+			privateAddress := inner.parts.Self.MemberRecord().Addresses[0]
 			want := outside + privateAddress[strings.LastIndexByte(privateAddress, ':'):]
-			got := strings.Join(inner.parts.Self.Contact().Addresses, " ")
+			got := strings.Join(inner.parts.Self.MemberRecord().Addresses, " ")
 			if strings.Contains(got, want) != forwarded {
 				t.Errorf("port forwarded: %t, but the node advertises %s", forwarded, got)
 			}
@@ -288,7 +288,7 @@ func TestObservedAddress(t *testing.T) {
 			}
 			if forwarded {
 				nw.waitFor(5*time.Second, "a peer holds the outside address", func() bool {
-					p, err := b.Picture(context.Background())
+					p, err := b.Snapshot(context.Background())
 					return err == nil && strings.Contains(strings.Join(peerNamed(p, "n2").Addresses, " "), want)
 				})
 			}
@@ -331,7 +331,7 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
 		var thieves []thief
 		for _, owner := range owners {
-			thieves = append(thieves, thief{owner.parts.Self, owner.parts.Self.Leaf()})
+			thieves = append(thieves, thief{owner.parts.Self, owner.parts.Self.Certificate()})
 			if _, err := owner.Rotate(context.Background(), true); err != nil {
 				t.Fatal(err)
 			}

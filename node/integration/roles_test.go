@@ -53,7 +53,7 @@ func (tn *testNode) roleToken(role string, life time.Duration) pki.Token {
 func allowing(change func(*testNode), entries ...string) func(*testNode) {
 	return func(tn *testNode) {
 		change(tn)
-		for _, rules := range [][]config.Passage{tn.cfg.Routes, tn.cfg.Forwards} {
+		for _, rules := range [][]config.Rule{tn.cfg.Routes, tn.cfg.Forwards} {
 			for i := range rules {
 				rules[i].Allow = node.Allow(entries...)
 			}
@@ -189,11 +189,11 @@ func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 		root := nw.startFounder()
 		db := nw.joinServer(1, root, allowing(func(tn *testNode) {
 			routing(b)(tn)
-			tn.cfg.Routes = append(tn.cfg.Routes, config.Passage{Service: "pg", Address: l.Addr().String(), Protocol: config.ProtocolTCP, ProxyProtocol: true, Allow: config.Allow("*")})
+			tn.cfg.Routes = append(tn.cfg.Routes, config.Rule{Service: "pg", Address: l.Addr().String(), Protocol: config.ProtocolTCP, ProxyProtocol: true, Allow: config.Allow("*")})
 		}, "role:web"))
 		web := nw.joinServer(2, root, allowing(func(tn *testNode) {
 			forwarding(tn)
-			tn.cfg.Forwards = append(tn.cfg.Forwards, config.Passage{Service: "pg", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")})
+			tn.cfg.Forwards = append(tn.cfg.Forwards, config.Rule{Service: "pg", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")})
 		}, "role:db"))
 		defer stopAll([]*testNode{web, db, root})
 		forward := nw.dialForward(web.Info().Forwards[0])
@@ -456,10 +456,10 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 
 		// The provider presents a certificate with its old chain, whose token then loses the role. The chain
 		// in its member record still has the role.
-		newLeaf := db.parts.Self.Leaf()
+		newCertificate := db.parts.Self.Certificate()
 		before := len(b.all())
 		network := db.parts.Self.Member().Genesis.Network()
-		db.parts.Self.SetLeaf(testutil.Must(pki.MintLeaf(rand.Reader, db.parts.Self.Identity, network, oldChain, newLeaf.Claims.Epoch, time.Now(), time.Hour)))
+		db.parts.Self.SetCertificate(testutil.Must(pki.MintCertificate(rand.Reader, db.parts.Self.Identity, network, oldChain, newCertificate.Claims.Epoch, time.Now(), time.Hour)))
 		db.parts.Self.Member().Registry.CloseAll()
 		testutil.NoError(t, root.SetRoles(nw.t.Context(), node.Grant{Token: oldToken.String()}))
 		nw.advance(time.Second)
@@ -468,7 +468,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		if len(b.all()) != before {
 			t.Errorf("the backend got %q, want no new calls", b.all()[before:])
 		}
-		db.parts.Self.SetLeaf(newLeaf)
+		db.parts.Self.SetCertificate(newCertificate)
 		nw.advance(10 * time.Second)
 		nw.expectCall(forward, codes.OK)
 	})
@@ -528,7 +528,7 @@ func TestIdleCostOfGrants(t *testing.T) {
 func (tn *testNode) broadcastEventFrom(sender *testNode) node.Event {
 	tn.nw.t.Helper()
 	events := tn.Events(tn.nw.t.Context())
-	tn.parts.Events.Emit(gossip.Notice{Kind: gossip.KindBroadcast, Broadcast: "deploy", Sender: new(sender.parts.Self.Member().Chain())})
+	tn.parts.Events.Emit(gossip.Event{Kind: gossip.KindBroadcast, Broadcast: "deploy", Sender: new(sender.parts.Self.Member().Chain())})
 	for e := range events {
 		if e.Kind == node.EventBroadcast {
 			return e

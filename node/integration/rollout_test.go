@@ -21,7 +21,7 @@ import (
 
 // readyWithBackends reports whether /readyz/backends would succeed.
 func (tn *testNode) readyWithBackends() bool {
-	p := testutil.Must(tn.Picture(context.Background()))
+	p := testutil.Must(tn.Snapshot(context.Background()))
 	routes := tn.parts.Services.ConfirmBackends(context.Background())
 	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(routes, func(r core.RuleStatus) bool { return r.Error != "" })
 }
@@ -36,7 +36,7 @@ func TestRolloutFailsNoCall(t *testing.T) {
 		t.Run(protocol, func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				withProtocol := func(tn *testNode) {
-					for _, rules := range [][]config.Passage{tn.cfg.Routes, tn.cfg.Forwards} {
+					for _, rules := range [][]config.Rule{tn.cfg.Routes, tn.cfg.Forwards} {
 						for i := range rules {
 							rules[i].Protocol, rules[i].Allow = protocol, node.Allow("*")
 						}

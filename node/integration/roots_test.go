@@ -152,7 +152,7 @@ func TestReturningMembersFindARebuiltMachine(t *testing.T) {
 				for _, tn := range away { // if there are two, they find each other first
 					tn.start()
 				}
-				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].parts.Self.Trust().Rulings.Names(evictedID) })
+				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].parts.Self.Trust().Revocations.Names(evictedID) })
 			})
 		})
 	}

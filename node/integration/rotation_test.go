@@ -120,9 +120,9 @@ func TestRotationCostsNoCall(t *testing.T) {
 				t.Error(err)
 			}
 			// Check the certificate that the next node has seen from this one. An epoch is a Unix time.
-			if leaf, ok := nodes[(i+1)%len(nodes)].parts.Self.Member().Registry.Leaf(a.ID()); ok {
-				epochs[leaf.Epoch] = true
-				if age := time.Now().Unix() - int64(leaf.Epoch); age > 30 {
+			if cert, ok := nodes[(i+1)%len(nodes)].parts.Self.Member().Registry.Certificate(a.ID()); ok {
+				epochs[cert.Epoch] = true
+				if age := time.Now().Unix() - int64(cert.Epoch); age > 30 {
 					t.Errorf("%s still presents a certificate that is %d s old, want at most 30 s", a.name, age)
 				}
 			}

@@ -60,18 +60,18 @@ func TestSharedPortLimitsRegistrations(t *testing.T) {
 	runNetwork(t, 0, func(nw *testNetwork) {
 		f := nw.startFounder(onePort)
 		network := f.genesis().Network().Pin()
-		conn, leaf, err := transport.DialRegistration(nw.t.Context(), nw.net.Host("10.0.9.1").Dial, f.Info().Register, network)
+		conn, cert, err := transport.DialRegistration(nw.t.Context(), nw.net.Host("10.0.9.1").Dial, f.Info().Register, network)
 		testutil.NoError(nw.t, err)
 		defer conn.Close()
 		for range transport.RegistrationBurst {
-			_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
+			_, err = transport.Peek(nw.t.Context(), conn, cert, network)
 			testutil.NoError(nw.t, err)
 		}
-		_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
+		_, err = transport.Peek(nw.t.Context(), conn, cert, network)
 		expectErrorContains(t, err, "too many registrations")
 		for range transport.UnprovenLife / time.Second { // calls keep it from idling, so only the gate can close it
 			nw.advance(time.Second + time.Millisecond)
-			_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
+			_, err = transport.Peek(nw.t.Context(), conn, cert, network)
 		}
 		if err == nil {
 			t.Error("the gate did not close an unauthenticated connection")

@@ -190,8 +190,8 @@ func TestSharesOfFourNodes(t *testing.T) {
 					n.name, s.DataSync, r.DataOverCapacity, r.DataReplicated)
 			}
 			for _, p := range s.Peers {
-				if highest = max(highest, p.Distance); !p.Comparable || p.Distance >= limit {
-					t.Errorf("%s has the divergence %.4f from %s, want less than %.4f", n.name, p.Distance, p.Name, limit)
+				if highest = max(highest, p.Divergence); !p.Comparable || p.Divergence >= limit {
+					t.Errorf("%s has the divergence %.4f from %s, want less than %.4f", n.name, p.Divergence, p.Name, limit)
 				}
 			}
 		}

@@ -20,7 +20,7 @@ import (
 
 // cachedAddresses returns the size of the node's address cache.
 func (tn *testNode) cachedAddresses() (n int) {
-	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) { n = len(m.Reserve()) }))
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) { n = len(m.AddressCache()) }))
 	return n
 }
 

@@ -22,7 +22,7 @@ import (
 // onDisk is what a crashed node has left in its data directory.
 type onDisk struct {
 	gossip.Saved
-	rulings []records.SignedRevocation
+	revocations []records.SignedRevocation
 }
 
 func (d onDisk) nomination(id pki.TokenID) (n pki.Nomination) {
@@ -33,7 +33,7 @@ func (d onDisk) nomination(id pki.TokenID) (n pki.Nomination) {
 }
 
 func (d onDisk) evicts(id pki.ID) bool {
-	return slices.ContainsFunc(d.rulings, func(r records.SignedRevocation) bool { return r.Node == id })
+	return slices.ContainsFunc(d.revocations, func(r records.SignedRevocation) bool { return r.Node == id })
 }
 
 // A diskSubject is a node whose disk is slow at random.
@@ -95,14 +95,14 @@ func (m *diskModel) step(i int) {
 		revoke := m.random.IntN(2) == 0
 		m.run(s, fmt.Sprint("rotation ", i), func(ctx context.Context, n *node.Node) (func(onDisk) bool, error) {
 			r, err := n.Rotate(ctx, revoke)
-			return func(d onDisk) bool { return d.Own.Epoch >= r.Leaf.Epoch && d.Own.MinEpoch >= r.MinEpoch }, err
+			return func(d onDisk) bool { return d.Own.Epoch >= r.Certificate.Epoch && d.Own.MinEpoch >= r.MinEpoch }, err
 		})
 	case 6: // evict an invented ID
 		id := pki.ID{1, byte(i)}
 		s.evictions = append(s.evictions, id)
 		evictor := s.parts.Evictor
 		m.run(s, fmt.Sprint("eviction ", i), func(ctx context.Context, _ *node.Node) (func(onDisk) bool, error) {
-			_, err := evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Force: true})
+			_, err := evictor.RuleAndLog(ctx, gossip.RevocationRequest{Peer: id, Force: true})
 			return func(d onDisk) bool { return d.evicts(id) }, err
 		})
 	case 7:
@@ -150,7 +150,7 @@ func (m *diskModel) crash(s *diskSubject) {
 	s.delivered = append(s.delivered, s.crash()...)
 
 	dir := testutil.Must(store.Open(s.dir))
-	d := onDisk{testutil.Must(dir.Load()), testutil.Must(dir.Rulings(genesis))}
+	d := onDisk{testutil.Must(dir.Load()), testutil.Must(dir.Revocations(genesis))}
 	testutil.NoError(t, dir.Close())
 	for name, saved := range acknowledged {
 		if !saved(d) {

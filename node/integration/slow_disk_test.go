@@ -113,7 +113,7 @@ func (tn *testNode) crash() (delivered []string) {
 }
 
 func (tn *testNode) diskDelay() time.Duration {
-	return testutil.Must(tn.Picture(context.Background())).DiskDelay
+	return testutil.Must(tn.Snapshot(context.Background())).DiskDelay
 }
 
 // deliveries returns the names of the broadcasts that the node has delivered since it started.
@@ -347,13 +347,13 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 			synctest.Wait()
 			d := testutil.Must(store.Open(copyDataDir(t, b.dir)))
 			defer d.Close()
-			return d.Seeds(f.genesis().Network()), testutil.Must(d.Load()).Reserve
+			return d.Seeds(f.genesis().Network()), testutil.Must(d.Load()).AddressCache
 		}
 		for _, ip := range []string{"10.5.0.1", "10.5.0.2", "10.5.0.3", "10.5.0.4"} {
 			seed := gossip.Seed{Address: ip + ":1"}
-			testutil.NoError(t, f.parts.Admin().AddService(context.Background(), seed.Address))
+			testutil.NoError(t, f.parts.Admin().AddSeed(context.Background(), seed.Address))
 			nw.waitFor(10*time.Second, "the seed address spreads", func() bool {
-				return slices.Contains(b.peer(f.ID()).Services, seed.Address)
+				return slices.Contains(b.peer(f.ID()).Seeds, seed.Address)
 			})
 			if seeds, _ := saved(1500 * time.Millisecond); !slices.Contains(seeds, seed) {
 				t.Errorf("%v is not among the saved seed addresses %v", seed, seeds)

@@ -17,7 +17,7 @@ import (
 // One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running.
 // A restart may add only to its events, which the test fills to core.RingSize beforehand. A new member adds one entry
 // to each of several tables that have limits and tests of their own: the view (view.MaxFallen), the address cache
-// (gossip.MaxReserve), the admission records (records.MaxAdmissions), the certificates (transport.MaxLeaves) and the tokens.
+// (gossip.MaxCachedAddresses), the admission records (records.MaxAdmissions), the certificates (transport.MaxCertificates) and the tokens.
 func TestMemoryUnderChurn(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
@@ -30,7 +30,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 		defer stopAll(others)
 
 		for i := range core.RingSize {
-			first.parts.Events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
+			first.parts.Events.Ring.Add(time.Now(), gossip.Event{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
 		}
 
 		restarts, newMembers := 0, 0

@@ -223,7 +223,7 @@ func (s *storedNetwork) checkFiles() {
 		s.t.Errorf("got %d saved broadcasts, want 3", len(tables.Broadcasts))
 	}
 	if s.revocations {
-		revoked := lists.Map(tables.Revocations, func(c *view.Contact) string { return c.Name })
+		revoked := lists.Map(tables.CertRevocations, func(c *view.MemberRecord) string { return c.Name })
 		expectSameSet(s.t, "members with revoked certificates", revoked, []string{"second"})
 		sender := testutil.Must(pki.ParseID(s.facts.Members["second"].ID))
 		if marks, err := dir.QueryMarks(); err != nil || marks[sender] == 0 {
@@ -269,7 +269,7 @@ func (s *storedNetwork) checkAlone(name string) {
 // tokenIDs returns the IDs of the known tokens. The record of a standing token is among the revocation records.
 func tokenIDs(state *gossip.Snapshot) []string {
 	ids := lists.Map(state.Nominations, func(n records.SignedNomination) string { return n.TokenID().String() })
-	for _, r := range state.Rulings {
+	for _, r := range state.Revocations {
 		if r.Joins != 0 && !slices.Contains(ids, r.Token.String()) {
 			ids = append(ids, r.Token.String())
 		}
@@ -279,7 +279,7 @@ func tokenIDs(state *gossip.Snapshot) []string {
 
 // checkAccess compares the member's admissions, evictions and roles with its facts.
 func (s *storedNetwork) checkAccess(tn *testNode, want memberFacts) {
-	evicts := slices.ContainsFunc(tn.gossipSnapshot().Rulings, func(r records.SignedRevocation) bool { return r.Out && r.Node.String() == s.facts.Stolen })
+	evicts := slices.ContainsFunc(tn.gossipSnapshot().Revocations, func(r records.SignedRevocation) bool { return r.Out && r.Node.String() == s.facts.Stolen })
 	if s.facts.Stolen != "" && !evicts {
 		s.t.Errorf("%s has lost the eviction of the stolen member", tn.name)
 	}

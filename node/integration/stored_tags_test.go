@@ -26,7 +26,7 @@ func (tn *testNode) storeTags(set map[string]string, remove ...string) error {
 func (tn *testNode) expectTags(when string, want ...string) {
 	tn.nw.t.Helper()
 	tn.nw.settle() // a member record can change only so often
-	if got := tn.parts.Self.Contact().Tags; !slices.Equal(got, want) || !maps.Equal(tn.Tags(), pki.TagMap(want)) {
+	if got := tn.parts.Self.MemberRecord().Tags; !slices.Equal(got, want) || !maps.Equal(tn.Tags(), pki.TagMap(want)) {
 		tn.nw.t.Errorf("%s: the node advertises %q and lists %q, want %q", when, got, tn.Tags(), want)
 	}
 }

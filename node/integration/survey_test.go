@@ -203,7 +203,7 @@ func TestSurveyReportsAClone(t *testing.T) {
 			wait     time.Duration
 			want     bool
 		}{{gossip.Warning, time.Minute, false}, {gossip.Error, time.Minute, true}, {gossip.Warning, time.Hour, false}} {
-			nodes[1].parts.Events.Emit(gossip.Notice{Kind: gossip.KindClone, Severity: step.severity})
+			nodes[1].parts.Events.Emit(gossip.Event{Kind: gossip.KindClone, Severity: step.severity})
 			nw.advance(step.wait)
 			if got := sawClone(); got != step.want {
 				nw.t.Errorf("%s after an event of severity %s: got %t", step.wait, step.severity, got)

@@ -21,7 +21,7 @@ func TestForwardWithTags(t *testing.T) {
 		n1 := nw.joinServer(1, n0, routing(b1))
 		caller := nw.joinServer(2, n0, func(tn *testNode) {
 			local(tn)
-			tn.cfg.Forwards = []config.Passage{{Service: backendName + "?zone=eu", Address: "127.0.0.1:0", Pick: config.PickOrder, Allow: config.Allow("*")}}
+			tn.cfg.Forwards = []config.Rule{{Service: backendName + "?zone=eu", Address: "127.0.0.1:0", Pick: config.PickOrder, Allow: config.Allow("*")}}
 		})
 		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(caller.Serving(backendName)) == 2 })
 		conn := nw.dialForward(caller.Info().Forwards[0])

@@ -17,10 +17,10 @@ import (
 )
 
 // claimAt registers at an address up to the decision on its claim, and never sends the ready message.
-func (a *attacker) claimAt(at string, token pki.Token, contact *view.Contact) error {
+func (a *attacker) claimAt(at string, token pki.Token, record *view.MemberRecord) error {
 	a.nw.t.Helper()
 	r := a.register(at)
-	return r.sendClaim(r.claim(a, token, contact))
+	return r.sendClaim(r.claim(a, token, record))
 }
 
 // A thief presents a single-use token that has been used, at its nominator and at other members. The refusal names the
@@ -53,7 +53,7 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 		joiner := nw.unauthenticatedAttacker("10.0.9.1", f)
 		claimAt := func(at *testNode) {
 			t.Helper()
-			if err := joiner.claimAt(at.Info().Register, token, joiner.contact()); err != nil {
+			if err := joiner.claimAt(at.Info().Register, token, joiner.memberRecord()); err != nil {
 				t.Errorf("claim at %s: %v", at.name, err)
 			}
 		}
@@ -192,15 +192,15 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 			}
 			return token
 		}
-		contact := mallory.contact()
+		record := mallory.memberRecord()
 		for _, at := range []*testNode{f, n1} {
 			for what, claim := range map[string]func(r registration) error{
-				"a token of the acceptor":           func(r registration) error { return r.sendClaim(r.claim(mallory, guess(at.ID()), contact)) },
-				"a token of another member":         func(r registration) error { return r.sendClaim(r.claim(mallory, guess(f.ID()), contact)) },
-				"a token of an unknown node":        func(r registration) error { return r.sendClaim(r.claim(mallory, guess(mallory.ID()), contact)) },
-				"a real token with a bad signature": func(r registration) error { return r.sendClaim(corruptTokenSignature(r.claim(mallory, real, contact))) },
+				"a token of the acceptor":           func(r registration) error { return r.sendClaim(r.claim(mallory, guess(at.ID()), record)) },
+				"a token of another member":         func(r registration) error { return r.sendClaim(r.claim(mallory, guess(f.ID()), record)) },
+				"a token of an unknown node":        func(r registration) error { return r.sendClaim(r.claim(mallory, guess(mallory.ID()), record)) },
+				"a real token with a bad signature": func(r registration) error { return r.sendClaim(corruptTokenSignature(r.claim(mallory, real, record))) },
 				"a real token, a false token key": func(r registration) error {
-					c := r.claim(mallory, guess(f.ID()), contact)
+					c := r.claim(mallory, guess(f.ID()), record)
 					key := real.Key()
 					c.TokenKey = key[:]
 					return r.sendClaim(c)

@@ -257,7 +257,7 @@ func TestPurgeData(t *testing.T) {
 		expectPurgeError("without the authority to evict", away, retiredID, node.ErrRefused)
 		expectPurgeError("an unknown origin below a root", away, node.ID{}, node.ErrRefused)
 		expectPurgeError("on a node that does not replicate", nonReplicating, retiredID, node.ErrInvalid)
-		if _, err := away.parts.Replicator.Purge(ctx, retiredID, make([]byte, pki.SealSize)); !errors.Is(err, node.ErrRefused) {
+		if _, err := away.parts.Replicator.Purge(ctx, retiredID, make([]byte, pki.SignatureSize)); !errors.Is(err, node.ErrRefused) {
 			t.Errorf("purging with a forged signature: got %v, want ErrRefused", err)
 		}
 

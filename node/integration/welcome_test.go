@@ -21,21 +21,21 @@ func withInventory(tn *testNode) {
 }
 
 // welcomeRecord returns the member record that a client without a token gets from the node.
-func (tn *testNode) welcomeRecord() *view.Contact {
+func (tn *testNode) welcomeRecord() *view.MemberRecord {
 	ctx, network := tn.nw.t.Context(), tn.genesis().Network().Pin()
-	conn, leaf, err := transport.DialRegistration(ctx, tn.nw.net.Host("10.0.9.1").Dial, tn.Info().Register, network)
+	conn, cert, err := transport.DialRegistration(ctx, tn.nw.net.Host("10.0.9.1").Dial, tn.Info().Register, network)
 	testutil.NoError(tn.nw.t, err)
 	defer conn.Close()
-	return testutil.Must(transport.Peek(ctx, conn, leaf, network)).Contact
+	return testutil.Must(transport.Peek(ctx, conn, cert, network)).MemberRecord
 }
 
 func TestWelcomeHasNoInventory(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withInventory)
-		full, shown := f.parts.Self.Contact(), f.welcomeRecord()
+		full, shown := f.parts.Self.MemberRecord(), f.welcomeRecord()
 		for _, secret := range []string{"payroll", "acme", "10.0.8.8", full.Release} {
-			if !bytes.Contains(full.Sealed.Payload, []byte(secret)) || bytes.Contains(shown.Sealed.Payload, []byte(secret)) {
-				nw.t.Errorf("want %q in the member record but not in the welcome, got %q and %q", secret, full.Sealed.Payload, shown.Sealed.Payload)
+			if !bytes.Contains(full.Envelope.Payload, []byte(secret)) || bytes.Contains(shown.Envelope.Payload, []byte(secret)) {
+				nw.t.Errorf("want %q in the member record but not in the welcome, got %q and %q", secret, full.Envelope.Payload, shown.Envelope.Payload)
 			}
 		}
 	})

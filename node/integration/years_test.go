@@ -107,13 +107,13 @@ func (a *agingNetwork) replace(i int) {
 
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
-	rule := a.machines[0].parts.Admin().Rule
-	plan, err := rule(a.t.Context(), core.RevocationRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
+	rule := a.machines[0].parts.Admin().ApplyRevocation
+	plan, err := rule(a.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
 		var signed core.RevocationRequest
-		for _, r := range plan.Rulings {
-			signed.Sealed = append(signed.Sealed, testutil.Must(r.Seal(a.founder, plan.Network)).AppendBinary(nil))
+		for _, r := range plan.Revocations {
+			signed.Signed = append(signed.Signed, testutil.Must(r.Sign(a.founder, plan.Network)).AppendBinary(nil))
 		}
 		for _, g := range plan.Grants {
 			signed.SignedGrants = append(signed.SignedGrants, testutil.Must(g.Sign(a.founder, plan.Network)).AppendBinary(nil))

@@ -25,7 +25,7 @@ const backendsPath = "/readyz/backends"
 // waits for a route without health checks.
 func TestReadinessWaitsForBackends(t *testing.T) {
 	testenv.Medium(t)
-	for name, route := range map[string]config.Passage{
+	for name, route := range map[string]config.Rule{
 		"grpc": {}, "tcp": {Protocol: config.ProtocolTCP},
 		"grpc without health checks": {NoHealthCheck: true}, "tcp without health checks": {Protocol: config.ProtocolTCP, NoHealthCheck: true},
 	} {
@@ -43,7 +43,7 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 			var connections atomic.Int32
 			route.Service, route.Address, route.Allow = "shop.Cart", l.Addr().String(), node.Allow("*")
 			n := nodetest.Start(t, 1, func(_ int, cfg *node.Config, opt *node.Options) {
-				cfg.Routes = []config.Passage{route}
+				cfg.Routes = []config.Rule{route}
 				opt.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 					if !started.Load() {
 						return nil, errors.New("connection refused")
@@ -88,15 +88,15 @@ func awaitOK(t *testing.T, h http.Handler, path string) {
 // /readyz/backends fails for the same reasons as /readyz, and also for an unhealthy backend. Only the body "ok" comes with
 // status 200.
 func TestBackendsPathIncludesReadiness(t *testing.T) {
-	member, leaving, backendDown := memberPicture(), memberPicture(), memberPicture()
+	member, leaving, backendDown := memberSnapshot(), memberSnapshot(), memberSnapshot()
 	leaving.Leaving = true
 	backendDown.Routes = []admin.Rule{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
 	// A source without a snapshot acts like a node that does not respond.
-	for want, picture := range map[string]*admin.Picture{
+	for want, snapshot := range map[string]*admin.Snapshot{
 		"ok": &member, "the node is shutting down": &leaving, "a route's backend is not ready": &backendDown, "the node is not responding": nil,
 	} {
 		s := &source{}
-		s.picture.Store(picture)
+		s.snapshot.Store(snapshot)
 		if code, body := get(t, monitor.HandlerOf(s), backendsPath); body != want+"\n" || (code == http.StatusOK) != (want == "ok") {
 			t.Errorf("got %d %q, want %q", code, body, want)
 		}

@@ -23,7 +23,7 @@ func (jsonCodec) Unmarshal(b []byte, v any) error { return protojson.Unmarshal(b
 // The health service answers a client that uses a codec that the program has registered, here the JSON codec above.
 func TestHealthCheckWithARegisteredCodec(t *testing.T) {
 	s := &source{}
-	s.show(memberPicture())
+	s.show(memberSnapshot())
 	client := healthClient(t, monitor.HandlerOf(s))
 	got, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}, grpc.CallContentSubtype("json"))
 	if got.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING {

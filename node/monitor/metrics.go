@@ -148,7 +148,7 @@ func (m metrics) addReport(p report) {
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
 	m.flag(overCapacity, p.DataOverCapacity)
-	m.gauge(certExpiry, float64(p.Leaf.NotAfter.Unix()))
+	m.gauge(certExpiry, float64(p.Certificate.NotAfter.Unix()))
 
 	type group struct {
 		mode  pki.Mode

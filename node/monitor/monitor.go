@@ -41,8 +41,8 @@ const (
 
 // A source supplies the state and counters of the monitored node.
 type source interface {
-	// Picture returns the node's state. With confirmBackends, it first tests the backends whose health is unknown.
-	Picture(ctx context.Context, confirmBackends bool) (admin.Picture, error)
+	// Snapshot returns the node's state. With confirmBackends, it first tests the backends whose health is unknown.
+	Snapshot(ctx context.Context, confirmBackends bool) (admin.Snapshot, error)
 	Counters() []admin.Counter
 }
 
@@ -59,8 +59,8 @@ func sourceOf(n *node.Node) source {
 // running is the source for a node that exists.
 type running struct{ *instance.Instance }
 
-func (n running) Picture(ctx context.Context, confirmBackends bool) (admin.Picture, error) {
-	p, err := n.Instance.Picture(ctx)
+func (n running) Snapshot(ctx context.Context, confirmBackends bool) (admin.Snapshot, error) {
+	p, err := n.Instance.Snapshot(ctx)
 	isMember := err == nil && p.Gossip != nil
 	if isMember && confirmBackends {
 		p.Routes = n.Services.ConfirmBackends(ctx)
@@ -71,8 +71,8 @@ func (n running) Picture(ctx context.Context, confirmBackends bool) (admin.Pictu
 // unstarted is the source for a node that does not exist yet.
 type unstarted struct{}
 
-func (unstarted) Picture(context.Context, bool) (admin.Picture, error) {
-	return admin.Picture{Version: node.Version}, nil
+func (unstarted) Snapshot(context.Context, bool) (admin.Snapshot, error) {
+	return admin.Snapshot{Version: node.Version}, nil
 }
 
 func (unstarted) Counters() []admin.Counter { return nil }
@@ -128,13 +128,13 @@ func requireResponsive(cache *reportCache, next http.Handler) http.Handler {
 
 // A report is a snapshot of the node together with its diagnosis.
 type report struct {
-	admin.Picture
+	admin.Snapshot
 	found   map[health.Kind]bool
 	unready error // why the node is not ready, or nil
 }
 
-func reportOf(p admin.Picture) report {
-	r := report{Picture: p, found: map[health.Kind]bool{}}
+func reportOf(p admin.Snapshot) report {
+	r := report{Snapshot: p, found: map[health.Kind]bool{}}
 	findings := admin.Findings(p)
 	for _, f := range findings {
 		r.found[health.Kind(f.GetKind())] = true
@@ -172,7 +172,7 @@ func (cache *reportCache) get() (report, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
 	cache.report, cache.err = report{}, errSilent // the real error may name the node
-	if p, err := cache.source.Picture(ctx, cache.backends); err == nil {
+	if p, err := cache.source.Snapshot(ctx, cache.backends); err == nil {
 		cache.report, cache.err = reportOf(p), nil
 	}
 	cache.until = time.Now().Add(cacheLife)

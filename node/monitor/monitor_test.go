@@ -31,19 +31,19 @@ import (
 
 // A source returns the snapshot that a test has stored. Without one, it acts like a node that does not respond.
 type source struct {
-	picture atomic.Pointer[admin.Picture]
-	polls   atomic.Int32 // number of calls to Picture
+	snapshot atomic.Pointer[admin.Snapshot]
+	polls    atomic.Int32 // number of calls to Snapshot
 }
 
-// show stores the snapshot that Picture returns from now on.
-func (s *source) show(p admin.Picture) { s.picture.Store(&p) }
+// show stores the snapshot that Snapshot returns from now on.
+func (s *source) show(p admin.Snapshot) { s.snapshot.Store(&p) }
 
-func (s *source) Picture(context.Context, bool) (admin.Picture, error) {
+func (s *source) Snapshot(context.Context, bool) (admin.Snapshot, error) {
 	s.polls.Add(1)
-	if p := s.picture.Load(); p != nil {
+	if p := s.snapshot.Load(); p != nil {
 		return *p, nil
 	}
-	return admin.Picture{}, errors.New("node-a is stuck")
+	return admin.Snapshot{}, errors.New("node-a is stuck")
 }
 
 func (s *source) Counters() []admin.Counter {
@@ -56,13 +56,13 @@ func (s *source) Counters() []admin.Counter {
 }
 
 func peer(mode pki.Mode, state view.State) gossip.Peer {
-	return gossip.Peer{Entry: view.Entry{Contact: &view.Contact{Mode: mode}, State: state}}
+	return gossip.Peer{Entry: view.Entry{MemberRecord: &view.MemberRecord{Mode: mode}, State: state}}
 }
 
-// memberPicture returns the snapshot of a member with four peers.
-func memberPicture() admin.Picture {
-	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
-	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
+// memberSnapshot returns the snapshot of a member with four peers.
+func memberSnapshot() admin.Snapshot {
+	p := admin.Snapshot{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
+	p.Certificate.NotAfter = time.Unix(1_800_000_000, 0)
 	p.DiskDelay = time.Minute // causes the finding disk_slow
 	p.DataOverCapacity = true // causes no finding
 	p.Gossip.MemberUntil = 1_900_000_000
@@ -177,7 +177,7 @@ g2g_standing_token_expiry_timestamp_seconds 1.85e+09
 // The collector turns a member's snapshot and counters into wantMetrics, which follow the Prometheus conventions.
 func TestCollector(t *testing.T) {
 	s := &source{}
-	s.show(memberPicture())
+	s.show(memberSnapshot())
 	c := monitor.CollectorOf(s)
 	if err := testutil.CollectAndCompare(c, strings.NewReader(wantMetrics)); err != nil {
 		t.Error(err)
@@ -205,7 +205,7 @@ func get(t *testing.T, h http.Handler, path string) (code int, body string) {
 // In each state of the node, the HTTP checks, the metrics and the gRPC health service give the expected status, and reveal
 // no node names or addresses.
 func TestHealth(t *testing.T) {
-	member := memberPicture()
+	member := memberSnapshot()
 	leaving, evicted, firstNode, unreachable := member, member, member, member
 	unreachable.Gossip = &gossip.Snapshot{InboundError: "dial 192.0.2.7:7401: connection refused"}
 	leaving.Leaving = true
@@ -213,22 +213,22 @@ func TestHealth(t *testing.T) {
 	firstNode.Gossip = &gossip.Snapshot{}
 	for _, c := range []struct {
 		what          string
-		picture       *admin.Picture // nil for a node that does not respond
-		alive, ready  int            // status codes of /healthz and /readyz
-		why           string         // body of /readyz
+		snapshot      *admin.Snapshot // nil for a node that does not respond
+		alive, ready  int             // status codes of /healthz and /readyz
+		why           string          // body of /readyz
 		health        grpc_health_v1.HealthCheckResponse_ServingStatus
 		metricsStatus int
 	}{
 		{"a member", &member, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"a first node", &firstNode, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
-		{"no member yet", &admin.Picture{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"no member yet", &admin.Snapshot{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"shutting down", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"unreachable", &unreachable, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"not responding", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
 	} {
 		s := &source{}
-		s.picture.Store(c.picture)
+		s.snapshot.Store(c.snapshot)
 		h := monitor.HandlerOf(s)
 		if code, _ := get(t, h, "/healthz"); code != c.alive {
 			t.Errorf("%s: /healthz returned %d, want %d", c.what, code, c.alive)
@@ -252,11 +252,11 @@ func TestHealth(t *testing.T) {
 
 // Requests share a recent snapshot, so that they cannot load the node. That also holds while the node does not respond.
 func TestRequestsShareASnapshot(t *testing.T) {
-	member := memberPicture()
-	for what, picture := range map[string]*admin.Picture{"a member": &member, "not responding": nil} {
+	member := memberSnapshot()
+	for what, snapshot := range map[string]*admin.Snapshot{"a member": &member, "not responding": nil} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &source{}
-			s.picture.Store(picture)
+			s.snapshot.Store(snapshot)
 			h := monitor.HandlerOf(s)
 			for second := range int32(3) {
 				for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
@@ -295,7 +295,7 @@ func healthClient(t *testing.T, h http.Handler) grpc_health_v1.HealthClient {
 func TestWatch(t *testing.T) {
 	testenv.Medium(t)
 	s := &source{}
-	s.show(admin.Picture{}) // not a member yet
+	s.show(admin.Snapshot{}) // not a member yet
 	client := healthClient(t, monitor.HandlerOf(s))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -310,7 +310,7 @@ func TestWatch(t *testing.T) {
 		if err != nil || got.GetStatus() != want {
 			t.Fatalf("Watch sent %v, %v; want %v", got, err, want)
 		}
-		s.show(memberPicture()) // the node joins, which causes the second status
+		s.show(memberSnapshot()) // the node joins, which causes the second status
 	}
 	cancel()
 	if _, err := watch.Recv(); status.Code(err) != codes.Canceled && !errors.Is(err, io.EOF) {

@@ -44,8 +44,8 @@ See [Monitoring](../monitoring.md) for alert rules and health checks, and [Event
 `
 
 // withServices adds an unhealthy route, a failing forward and their statistics to a snapshot.
-func withServices(p admin.Picture) admin.Picture {
-	p.Routes = []admin.Rule{{Passage: config.Passage{Service: "a.B"}, Health: "unhealthy"}}
+func withServices(p admin.Snapshot) admin.Snapshot {
+	p.Routes = []admin.Rule{{Rule: config.Rule{Service: "a.B"}, Health: "unhealthy"}}
 	p.ServiceStats = []admin.ServiceStats{{
 		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
 		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
@@ -56,7 +56,7 @@ func withServices(p admin.Picture) admin.Picture {
 		},
 	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
 	p.Forwards = []admin.Rule{
-		{Passage: config.Passage{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
+		{Rule: config.Rule{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
 	}
 	return p
 }
@@ -64,7 +64,7 @@ func withServices(p admin.Picture) admin.Picture {
 // /metrics reports the route a.B, the forward a.C and the call statistics that withServices adds.
 func TestServiceMetrics(t *testing.T) {
 	var s source
-	s.show(withServices(memberPicture()))
+	s.show(withServices(memberSnapshot()))
 	response := httptest.NewRecorder()
 	monitor.HandlerOf(&s).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for _, line := range []string{
@@ -93,7 +93,7 @@ func TestServiceMetrics(t *testing.T) {
 func TestMetricsReference(t *testing.T) {
 	const page = "../../docs/reference/metrics.md"
 	var s source
-	s.show(withServices(memberPicture()))
+	s.show(withServices(memberSnapshot()))
 	collector := monitor.CollectorOf(&s)
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(collector)

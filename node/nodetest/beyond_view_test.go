@@ -133,7 +133,7 @@ func (c *crowd) provide(n *node.Node) *node.Node {
 	}
 
 	c.reconfigure(n, func(cfg *config.Config) {
-		cfg.Routes = []config.Passage{
+		cfg.Routes = []config.Rule{
 			{Service: "app", Address: appPort.Addr().String(), Protocol: config.ProtocolGRPCApp, Allow: config.Allow("*")},
 			{Service: "web", Address: webPort.Addr().String(), Protocol: config.ProtocolTCP, Allow: config.Allow("*")},
 		}
@@ -144,7 +144,7 @@ func (c *crowd) provide(n *node.Node) *node.Node {
 // openPort gives a node one forward, and returns its address.
 func (c *crowd) openPort(n *node.Node, service, protocol string) string {
 	c.reconfigure(n, func(cfg *config.Config) {
-		cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Protocol: protocol, Allow: config.Allow("*")}}
+		cfg.Forwards = []config.Rule{{Service: service, Address: anyLoopback, Protocol: protocol, Allow: config.Allow("*")}}
 	})
 	return n.Info().Forwards[0]
 }

@@ -174,7 +174,7 @@ func (c *cluster) awaitAlive(ctx context.Context) {
 		peers, _ := observer.node.Peers(ctx)
 		isMissing := func(m *member) bool {
 			p := lists.Find(peers, func(p node.Peer) bool { return p.ID == m.node.ID() })
-			listed := p.State == node.StateAlive && p.Run == m.instance().Self.Contact().Run()
+			listed := p.State == node.StateAlive && p.Run == m.instance().Self.MemberRecord().Run()
 			return m != observer && m.participates() && !listed
 		}
 		return !slices.ContainsFunc(c.members, isMissing)

@@ -111,7 +111,7 @@ func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
 			opt.Services = func(r grpc.ServiceRegistrar) { r.RegisterService(feed, nil) }
 			opt.Allow = openServices
 		} else {
-			cfg.Forwards = []config.Passage{{Service: feed.ServiceName, Address: anyLoopback, Wait: true, Allow: config.Allow("*")}}
+			cfg.Forwards = []config.Rule{{Service: feed.ServiceName, Address: anyLoopback, Wait: true, Allow: config.Allow("*")}}
 		}
 	})
 	reference := dialPlain(t, l.Addr().String(), grpc.WithStatsHandler(size))

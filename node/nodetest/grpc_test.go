@@ -119,12 +119,12 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 		opt.Services = func(r grpc.ServiceRegistrar) { r.RegisterService(echoText, nil) }
 		opt.Allow = openServices
 		if i == 0 {
-			cfg.Routes = []config.Passage{{Service: "test.Backend", Address: l.Addr().String(), Allow: config.Allow("*")}}
+			cfg.Routes = []config.Rule{{Service: "test.Backend", Address: l.Addr().String(), Allow: config.Allow("*")}}
 			opt.Setup = func(n *node.Node) error {
 				return n.HandleQuery("echo", node.Allow("*"), func(_ context.Context, question []byte) ([]byte, error) { return question, nil })
 			}
 		} else {
-			cfg.Forwards = []config.Passage{{Service: "test.Echo", Address: anyLoopback, Allow: config.Allow("*")}}
+			cfg.Forwards = []config.Rule{{Service: "test.Echo", Address: anyLoopback, Allow: config.Allow("*")}}
 			opt.NoAdmin = false
 		}
 	})

@@ -31,7 +31,7 @@ func (f *fleet) proxy(provider *node.Node) {
 	go func() { _ = stock.Serve(application) }()
 	defer web.Close()
 	defer stock.Stop()
-	reload := func(n *node.Node, routes, forwards []config.Passage) {
+	reload := func(n *node.Node, routes, forwards []config.Rule) {
 		cfg := f.configs[n]
 		cfg.Routes, cfg.Forwards = routes, forwards
 		if err := n.Reload(f.Context(), cfg); err != nil {
@@ -39,7 +39,7 @@ func (f *fleet) proxy(provider *node.Node) {
 		}
 	}
 	everyone := config.Allow("*")
-	reload(provider, []config.Passage{
+	reload(provider, []config.Rule{
 		{Service: "stock-site", Address: site.Addr().String(), Protocol: config.ProtocolTCP, Allow: everyone},
 		{Service: "stock-app", Address: application.Addr().String(), Protocol: config.ProtocolGRPCApp, Allow: everyone},
 	}, nil)
@@ -47,7 +47,7 @@ func (f *fleet) proxy(provider *node.Node) {
 
 	for _, name := range []string{"stock-site." + f.configs[provider].Name + ".g2g", "stock-site.g2g"} {
 		n := f.nodesNotListing(1, provider)[0]
-		reload(n, nil, []config.Passage{{Service: "*", Address: anyLoopback, Protocol: config.ProtocolHTTPProxy, Allow: everyone}})
+		reload(n, nil, []config.Rule{{Service: "*", Address: anyLoopback, Protocol: config.ProtocolHTTPProxy, Allow: everyone}})
 		conn, err := host.Dial(f.Context(), n.Info().Forwards[0])
 		if err != nil {
 			f.Fatal(err)

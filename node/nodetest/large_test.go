@@ -240,7 +240,7 @@ func (f *fleet) forward(stock []*node.Node) {
 	n := f.nodesNotListing(1, stock...)[0]
 	allowed := stock[1].ID().String()
 	cfg := f.configs[n]
-	cfg.Forwards = []config.Passage{{Service: stockService, Address: anyLoopback, Allow: config.Allow(allowed)}}
+	cfg.Forwards = []config.Rule{{Service: stockService, Address: anyLoopback, Allow: config.Allow(allowed)}}
 	if err := n.Reload(f.Context(), cfg); err != nil {
 		f.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func (f *fleet) roles() {
 	const service = "shop.Ledger"
 	route := func(n *node.Node) {
 		cfg := f.configs[n]
-		cfg.Routes = []config.Passage{{Service: service, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")}}
+		cfg.Routes = []config.Rule{{Service: service, Address: "127.0.0.1:1", NoHealthCheck: true, Allow: config.Allow("*")}}
 		if err := n.Reload(f.Context(), cfg); err != nil {
 			f.Fatal(err)
 		}
@@ -287,7 +287,7 @@ func (f *fleet) roles() {
 	callers := slices.DeleteFunc(slices.Clone(f.nodes[11:]), func(n *node.Node) bool { return f.lists(n, provider) })
 	n := slices.MaxFunc(callers, func(a, b *node.Node) int { return len(a.Serving(service)) - len(b.Serving(service)) })
 	cfg := f.configs[n]
-	cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
+	cfg.Forwards = []config.Rule{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
 	if err := n.Reload(f.Context(), cfg); err != nil || len(n.Serving(service)) < 8 {
 		f.Fatalf("%d impostors are listed, want at least 8; Reload returned %v", len(n.Serving(service)), err)
 	}
@@ -316,16 +316,16 @@ func (f *fleet) tunnel(provider *node.Node) {
 			_ = conn.Close()
 		}
 	}()
-	rule := config.Passage{Service: "stock-db", Address: backend.Addr().String(), Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
+	rule := config.Rule{Service: "stock-db", Address: backend.Addr().String(), Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
 	cfg := f.configs[provider]
-	cfg.Routes = []config.Passage{rule}
+	cfg.Routes = []config.Rule{rule}
 	if err := provider.Reload(f.Context(), cfg); err != nil {
 		f.Fatal(err)
 	}
 	n := f.nodesNotListing(1, provider)[0]
 	cfg = f.configs[n]
 	rule.Address, rule.Wait = anyLoopback, true
-	cfg.Forwards = []config.Passage{rule}
+	cfg.Forwards = []config.Rule{rule}
 	if err := n.Reload(f.Context(), cfg); err != nil {
 		f.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func TestBackendOnAUnixSocket(t *testing.T) {
 	service := grpc_health_v1.Health_ServiceDesc.ServiceName
 	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, _ *node.Options) {
 		if i == 0 {
-			cfg.Routes = []config.Passage{{Service: service, Address: "unix:" + filepath.ToSlash(socket), Allow: config.Allow("*")}}
+			cfg.Routes = []config.Rule{{Service: service, Address: "unix:" + filepath.ToSlash(socket), Allow: config.Allow("*")}}
 		}
 	})
 

@@ -28,7 +28,7 @@ type checks struct {
 }
 
 // A version holds the counters of a peer that must never decrease.
-type version struct{ contact, incarnation, beat uint64 }
+type version struct{ memberRecord, incarnation, heartbeat uint64 }
 
 // fail counts a failed check of node n, and keeps its description if it is one of the first
 // maxFailures.
@@ -62,22 +62,22 @@ func (c *checks) message(n *node, m gossip.Message) {
 	}
 	switch m := m.(type) {
 	case gossip.JoinRequest:
-		c.contacts(n, []*view.Contact{m.Contact}, 1)
+		c.memberRecords(n, []*view.MemberRecord{m.MemberRecord}, 1)
 	case gossip.JoinResponse:
-		c.contacts(n, []*view.Contact{m.Contact}, 1)
-		c.contacts(n, m.Contacts, gossip.MaxIntroduced)
+		c.memberRecords(n, []*view.MemberRecord{m.MemberRecord}, 1)
+		c.memberRecords(n, m.MemberRecords, gossip.MaxIntroduced)
 	case gossip.ExchangeRequest:
 		if !c.ok(len(m.Digest) <= gossip.MaxDigest) {
 			c.fail(n, "sent an oversized digest with %d entries", len(m.Digest))
 		}
-		c.beats(n, m.Beats, len(m.Digest))
+		c.heartbeats(n, m.Heartbeats, len(m.Digest))
 	case gossip.ExchangeResponse:
-		c.contacts(n, m.Contacts, gossip.MaxContacts)
-		c.beats(n, m.Beats, gossip.MaxDigest+len(m.Contacts))
+		c.memberRecords(n, m.MemberRecords, gossip.MaxMemberRecords)
+		c.heartbeats(n, m.Heartbeats, gossip.MaxDigest+len(m.MemberRecords))
 		c.leaveNotices(n, m.LeaveNotices)
 	case gossip.PushRequest:
-		c.contacts(n, m.Contacts, gossip.MaxPushed)
-		c.beats(n, m.Beats, len(m.Contacts))
+		c.memberRecords(n, m.MemberRecords, gossip.MaxPushed)
+		c.heartbeats(n, m.Heartbeats, len(m.MemberRecords))
 		c.leaveNotices(n, m.LeaveNotices)
 	}
 }
@@ -89,13 +89,13 @@ func (c *checks) leaveNotices(n *node, notices []view.LeaveNotice) {
 	}
 }
 
-// contacts checks that a node sends at most limit member records, and that it has saved the sequence
+// memberRecords checks that a node sends at most limit member records, and that it has saved the sequence
 // number of its own record before it sends that record.
-func (c *checks) contacts(n *node, contacts []*view.Contact, limit int) {
-	if !c.ok(len(contacts) <= limit) {
-		c.fail(n, "sent %d member records; the limit is %d", len(contacts), limit)
+func (c *checks) memberRecords(n *node, memberRecords []*view.MemberRecord, limit int) {
+	if !c.ok(len(memberRecords) <= limit) {
+		c.fail(n, "sent %d member records; the limit is %d", len(memberRecords), limit)
 	}
-	for _, record := range contacts {
+	for _, record := range memberRecords {
 		if !c.ok(record.ID != n.id || record.Sequence <= n.disk.Own.Sequence) {
 			c.fail(n, "announced sequence number %d before saving it; the saved value is %d",
 				record.Sequence, n.disk.Own.Sequence)
@@ -103,14 +103,14 @@ func (c *checks) contacts(n *node, contacts []*view.Contact, limit int) {
 	}
 }
 
-// beats checks the number of heartbeats that a node sends, and the range of their fields. A heartbeat
+// heartbeats checks the number of heartbeats that a node sends, and the range of their fields. A heartbeat
 // identifies its member by an index, which must be less than indexLimit.
-func (c *checks) beats(n *node, beats []gossip.IndexedBeat, indexLimit int) {
-	if !c.ok(len(beats) <= gossip.MaxBeats) {
-		c.fail(n, "sent too many heartbeats in one message: %d", len(beats))
+func (c *checks) heartbeats(n *node, heartbeats []gossip.IndexedHeartbeat, indexLimit int) {
+	if !c.ok(len(heartbeats) <= gossip.MaxHeartbeats) {
+		c.fail(n, "sent too many heartbeats in one message: %d", len(heartbeats))
 	}
-	for _, b := range beats {
-		if !c.ok(b.Index >= 0 && b.Index < indexLimit && b.Sequence > 0 && b.Sequence <= view.LadderLength) {
+	for _, b := range heartbeats {
+		if !c.ok(b.Index >= 0 && b.Index < indexLimit && b.Sequence > 0 && b.Sequence <= view.HashChainLength) {
 			c.fail(n, "sent an invalid heartbeat: sequence number %d, index %d of %d", b.Sequence, b.Index, indexLimit)
 		}
 	}
@@ -126,8 +126,8 @@ func (c *checks) inspect(w *world) {
 		if !c.ok(len(n.machine.ActivePeers()) <= gossip.MaxActive) {
 			c.fail(n, "has too many active peers: %d", len(n.machine.ActivePeers()))
 		}
-		if !c.ok(len(n.machine.Reserve()) <= gossip.MaxReserve) {
-			c.fail(n, "has too many entries in its address cache: %d", len(n.machine.Reserve()))
+		if !c.ok(len(n.machine.AddressCache()) <= gossip.MaxCachedAddresses) {
+			c.fail(n, "has too many entries in its address cache: %d", len(n.machine.AddressCache()))
 		}
 		if missing := len(w.nodes) - len(n.seen); missing > 0 {
 			n.seen = append(n.seen, make([]version, missing)...)
@@ -139,15 +139,15 @@ func (c *checks) inspect(w *world) {
 // A checkedEntry is a view entry as of its last check. An unchanged entry need not be checked
 // again, because its reported and actual ages grow at the same rate.
 type checkedEntry struct {
-	entry   *view.Entry
-	contact *view.Contact // immutable
-	subject *node
-	beat    uint64
-	born    time.Duration // apparent creation time of the heartbeat
-	madeOf  uint64        // of the subject
-	state   view.State
-	drifts  bool // of the world
-	checks  int  // number of checks that it passed; 0 if one failed
+	entry        *view.Entry
+	memberRecord *view.MemberRecord // immutable
+	subject      *node
+	heartbeat    uint64
+	born         time.Duration // apparent creation time of the heartbeat
+	madeOf       uint64        // of the subject
+	state        view.State
+	drifts       bool // of the world
+	checks       int  // number of checks that it passed; 0 if one failed
 }
 
 // view checks each entry of a node's view, and keeps the results for the next inspection.
@@ -156,7 +156,7 @@ func (c *checks) view(n *node) {
 	current := n.checkedSpare[:0]
 	for _, e := range n.machine.Entries() {
 		// The view and the previous results are both sorted by ID, so one pass pairs them up.
-		for k < len(previous) && previous[k].entry != e && previous[k].contact.ID.Compare(e.ID) < 0 {
+		for k < len(previous) && previous[k].entry != e && previous[k].memberRecord.ID.Compare(e.ID) < 0 {
 			k++
 		}
 		result := checkedEntry{entry: e}
@@ -175,10 +175,10 @@ func (c *checks) view(n *node) {
 func (c *checks) entry(n *node, previous *checkedEntry) {
 	e := previous.entry
 	current := checkedEntry{
-		entry: e, contact: e.Contact, subject: previous.subject, beat: e.BeatSequence,
+		entry: e, memberRecord: e.MemberRecord, subject: previous.subject, heartbeat: e.HeartbeatSequence,
 		born: e.Born().Sub(epoch), state: e.State, drifts: n.w.drifts, checks: previous.checks,
 	}
-	if current.contact != previous.contact {
+	if current.memberRecord != previous.memberRecord {
 		current.subject = n.w.byID[e.ID]
 	}
 	current.madeOf = current.subject.madeOf
@@ -199,9 +199,9 @@ func (c *checks) entry(n *node, previous *checkedEntry) {
 // version checks that n's entry for subject is no older than the one seen at n's previous check.
 func (c *checks) version(n, subject *node, e *view.Entry) {
 	previous := n.seen[subject.index]
-	current := version{e.Sequence, e.Incarnation, e.BeatSequence}
-	olderHeartbeat := current.incarnation == previous.incarnation && current.beat < previous.beat
-	rolledBack := current.contact < previous.contact || current.incarnation < previous.incarnation || olderHeartbeat
+	current := version{e.Sequence, e.Incarnation, e.HeartbeatSequence}
+	olderHeartbeat := current.incarnation == previous.incarnation && current.heartbeat < previous.heartbeat
+	rolledBack := current.memberRecord < previous.memberRecord || current.incarnation < previous.incarnation || olderHeartbeat
 	if !c.ok(!rolledBack) {
 		c.fail(n, "rolled back its record of %s from %+v to %+v", subject.name, previous, current)
 	}
@@ -214,17 +214,17 @@ func (c *checks) age(n, subject *node, e *view.Entry) {
 	w := n.w
 	// The actual age is known only for a heartbeat of the subject's latest incarnation.
 	ageOfRecord := e.State == view.Unheard || e.Left // its heartbeat may come from a tombstone
-	if e.BeatSequence == 0 || ageOfRecord || e.Incarnation != subject.madeOf || w.drifts {
+	if e.HeartbeatSequence == 0 || ageOfRecord || e.Incarnation != subject.madeOf || w.drifts {
 		return
 	}
-	if e.BeatSequence > uint64(len(subject.made)) {
+	if e.HeartbeatSequence > uint64(len(subject.made)) {
 		if !c.ok(false) {
 			c.fail(n, "recorded heartbeat %d from %s, which has produced only %d",
-				e.BeatSequence, subject.name, len(subject.made))
+				e.HeartbeatSequence, subject.name, len(subject.made))
 		}
 		return
 	}
-	reported, actual := e.Age(n.clock()), time.Duration(w.now-subject.made[e.BeatSequence-1])
+	reported, actual := e.Age(n.clock()), time.Duration(w.now-subject.made[e.HeartbeatSequence-1])
 	if !c.ok(reported <= actual && reported >= actual-ageTolerance) {
 		c.fail(n, "reports the heartbeat age of %s as %s, but the actual age is %s", subject.name, reported, actual)
 	}

@@ -103,7 +103,7 @@ func (w *world) closeDetectionsOf(n *node) {
 }
 
 // onEvent handles an event at the moment that a machine emits it.
-func (w *world) onEvent(n *node, ev gossip.Notice) {
+func (w *world) onEvent(n *node, ev gossip.Event) {
 	subject := w.byID[ev.Peer]
 	if subject == nil {
 		return

@@ -69,8 +69,8 @@ func TestLeaveReportedAsDeathIsFalse(t *testing.T) {
 	}
 
 	left, killed, observer := w.nodes[0], w.nodes[1], w.nodes[2]
-	w.onEvent(observer, gossip.Notice{Kind: gossip.KindDead, Peer: killed.id})
-	w.onEvent(observer, gossip.Notice{Kind: gossip.KindDead, Peer: left.id})
+	w.onEvent(observer, gossip.Event{Kind: gossip.KindDead, Peer: killed.id})
+	w.onEvent(observer, gossip.Event{Kind: gossip.KindDead, Peer: left.id})
 	if want := (False{Dead: 1, DeadHealthy: 1}); w.mistakes != want {
 		t.Errorf("got false verdicts %+v, want %+v", w.mistakes, want)
 	}

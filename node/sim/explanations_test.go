@@ -97,16 +97,16 @@ type observation struct{ observer, peer pki.ID }
 type explanations struct {
 	t        *testing.T
 	commands *commands
-	printed  map[string]bool               // the situations that the commands have printed
-	events   map[observation]gossip.Notice // the latest late or dead event of this run
+	printed  map[string]bool              // the situations that the commands have printed
+	events   map[observation]gossip.Event // the latest late or dead event of this run
 }
 
 func (x *explanations) play(p Plan, seed uint64) {
 	w := testutil.Must(newWorld(p, seed))
-	x.events = map[observation]gossip.Notice{}
+	x.events = map[observation]gossip.Event{}
 	w.observe = func(n *node, e gossip.Effects) {
 		changed := false
-		for _, event := range e.Notices {
+		for _, event := range e.Events {
 			if event.Kind == gossip.KindLate || event.Kind == gossip.KindDead {
 				x.events[observation{n.id, event.Peer}] = event
 				changed = true
@@ -285,10 +285,10 @@ func agrees(p gossip.Peer, command, output string) error {
 type commands struct {
 	admin.Node // the commands under test only read
 
-	t       *testing.T
-	binary  string
-	dir     string
-	picture atomic.Pointer[admin.Picture]
+	t        *testing.T
+	binary   string
+	dir      string
+	snapshot atomic.Pointer[admin.Snapshot]
 }
 
 func newCommands(t *testing.T) *commands {
@@ -309,7 +309,7 @@ func newCommands(t *testing.T) *commands {
 	return c
 }
 
-func (c *commands) Picture(context.Context) (admin.Picture, error) { return *c.picture.Load(), nil }
+func (c *commands) Snapshot(context.Context) (admin.Snapshot, error) { return *c.snapshot.Load(), nil }
 
 func (c *commands) Turn() uint64 { return 0 }
 
@@ -319,7 +319,7 @@ func (c *commands) EachBalancer(func(service, pick string, r balance.Report)) {}
 func (c *commands) show(n *node, s gossip.Snapshot, peer pki.ID) {
 	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), func(p gossip.Peer) bool { return p.ID != peer })
 	s.PartialView = false // the commands would search the network
-	c.picture.Store(&admin.Picture{Gossip: &s, ID: n.id, Name: n.name, Genesis: n.w.genesis, Chain: n.chain, Started: epoch, Now: s.At})
+	c.snapshot.Store(&admin.Snapshot{Gossip: &s, ID: n.id, Name: n.name, Genesis: n.w.genesis, Chain: n.chain, Started: epoch, Now: s.At})
 }
 
 func (c *commands) run(args ...string) string {

@@ -28,9 +28,9 @@ type fleet struct {
 	mu      sync.Mutex // guards w, members, records and each member's used map
 	w       *world
 	members map[pki.ID]*member
-	records map[string]*view.Contact // by payload; simulated records have no signature
-	calls   atomic.Int64             // query and lookup calls
-	inbound map[pki.ID]int           // gossip calls received
+	records map[string]*view.MemberRecord // by payload; simulated records have no signature
+	calls   atomic.Int64                  // query and lookup calls
+	inbound map[pki.ID]int                // gossip calls received
 }
 
 // A member is a simulated node with its query engine. It is the engine's engine.Carrier.
@@ -40,7 +40,7 @@ type member struct {
 	f      *fleet
 	engine *engine.Engine
 	finder *lookup.Finder
-	record *view.Contact
+	record *view.MemberRecord
 	used   map[pki.ID]time.Time // connections for queries
 }
 
@@ -52,7 +52,7 @@ func newFleet(t *testing.T, p Plan, seed uint64) *fleet {
 		t.Fatal(err)
 	}
 	w.savesAddresses = true
-	f := &fleet{w: w, members: map[pki.ID]*member{}, records: map[string]*view.Contact{}, inbound: map[pki.ID]int{}}
+	f := &fleet{w: w, members: map[pki.ID]*member{}, records: map[string]*view.MemberRecord{}, inbound: map[pki.ID]int{}}
 	w.observe = f.observe
 	var clock sync.WaitGroup
 	clock.Go(func() {
@@ -93,9 +93,9 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 		f.members[n.id] = m
 	}
 	m.Observe(e)
-	if c := n.machine.Contact(); c != m.record {
+	if c := n.machine.MemberRecord(); c != m.record {
 		m.record = c
-		f.records[string(c.Sealed.Payload)] = c
+		f.records[string(c.Envelope.Payload)] = c
 	}
 	for _, s := range e.Sends {
 		f.inbound[s.To]++
@@ -103,7 +103,7 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 }
 
 // verify simulates a signature check: it accepts the member records that some node has published.
-func (f *fleet) verify(e pki.Envelope) (c *view.Contact, err error) {
+func (f *fleet) verify(e pki.Envelope) (c *view.MemberRecord, err error) {
 	f.locked(func() { c = f.records[string(e.Payload)] })
 	if c == nil {
 		return nil, errors.New("no node published this record")

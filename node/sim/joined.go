@@ -50,14 +50,14 @@ func (n *node) learn(others []*node) {
 		if o == n {
 			continue
 		}
-		contact := o.machine.Contact()
-		beat := o.machine.Greeting(o.clock()).Beat
-		sequenceBits := uint16(contact.Sequence) //nolint:gosec // low bits are meant
-		push.Beats = append(push.Beats, gossip.IndexedBeat{Index: len(push.Contacts), Contact: sequenceBits, Beat: beat})
-		push.Contacts = append(push.Contacts, contact)
+		record := o.machine.MemberRecord()
+		heartbeat := o.machine.Greeting(o.clock()).Heartbeat
+		sequenceBits := uint16(record.Sequence) //nolint:gosec // low bits are meant
+		push.Heartbeats = append(push.Heartbeats, gossip.IndexedHeartbeat{Index: len(push.MemberRecords), RecordSequence: sequenceBits, Heartbeat: heartbeat})
+		push.MemberRecords = append(push.MemberRecords, record)
 	}
-	if len(push.Contacts) > 0 {
-		n.do(func(now time.Time) { n.machine.Receive(now, push.Contacts[0].ID, push) })
+	if len(push.MemberRecords) > 0 {
+		n.do(func(now time.Time) { n.machine.Receive(now, push.MemberRecords[0].ID, push) })
 	}
 }
 
@@ -77,6 +77,6 @@ func (n *node) link() {
 		}
 		var answer gossip.Message
 		peer.do(func(now time.Time) { answer = peer.machine.Receive(now, n.id, n.machine.Greeting(n.clock())) })
-		n.do(func(now time.Time) { n.machine.Meet(now, peer.machine.Contact(), answer.(gossip.JoinResponse)) })
+		n.do(func(now time.Time) { n.machine.Meet(now, peer.machine.MemberRecord(), answer.(gossip.JoinResponse)) })
 	}
 }

@@ -46,7 +46,7 @@ func TestGroupsOnAGlobe(t *testing.T) {
 			t.Errorf("%s has %d groups, want at least 2", n.name, len(groups))
 		}
 		for _, g := range groups {
-			if near, far := g.Members[0].Distance, g.Members[len(g.Members)-1].Distance; far > 3*near+20*time.Millisecond {
+			if near, far := g.Members[0].RTT, g.Members[len(g.Members)-1].RTT; far > 3*near+20*time.Millisecond {
 				t.Errorf("%s has a group that is too wide: %s to %s", n.name, near, far)
 			}
 		}

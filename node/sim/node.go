@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	never    = math.MaxInt64 // the time of something that has not happened yet
-	leafLife = 24 * time.Hour
+	never           = math.MaxInt64 // the time of something that has not happened yet
+	certificateLife = 24 * time.Hour
 	// inboxSize is how many messages a stopped node buffers. It matches the inbox of a real node.
 	inboxSize = 256
 )
@@ -203,8 +203,8 @@ func (w *world) start(n *node) {
 	leaveSecret := io.LimitReader(secrets{rand.New(rand.NewPCG(seed, 3))}, int64(len(view.Link{})))
 	m, err := gossip.New(gossip.Config{
 		Settings: gossip.Settings{Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"}, Interval: w.plan.Interval, ViewSize: w.plan.View},
-		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict,
-		Random: random, Secrets: io.MultiReader(leaveSecret, secrets{random}), Seal: n.signRecord, SealSummary: n.signSummary,
+		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Period: w.plan.Period, CertificateLife: certificateLife, Strict: w.plan.Strict,
+		Random: random, Secrets: io.MultiReader(leaveSecret, secrets{random}), Sign: n.signRecord, SignSummary: n.signSummary,
 		Terse: true, NoAdmissions: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
@@ -233,7 +233,7 @@ func (w *world) start(n *node) {
 
 	// A node needs no join if it has saved the addresses of peers, or if acquaint will fill its view.
 	awaitsAcquaint := w.plan.Joined && w.now <= w.joined
-	if n.disk.Reserve == nil && !awaitsAcquaint {
+	if n.disk.AddressCache == nil && !awaitsAcquaint {
 		n.register()
 	}
 }
@@ -293,11 +293,11 @@ func (n *node) register() {
 		n.do(func(now time.Time) {
 			answer = n.machine.Receive(now, acceptor.id, acceptor.machine.Greeting(acceptor.clock()))
 		})
-		contact := n.machine.Contact()
+		record := n.machine.MemberRecord()
 		n.w.at(n.w.now+n.w.travel(n, acceptor), func() {
 			// The new member's answer arrives at the acceptor.
 			if acceptor.life == acceptorLife && acceptor.machine != nil {
-				acceptor.do(func(now time.Time) { acceptor.machine.Meet(now, contact, answer.(gossip.JoinResponse)) })
+				acceptor.do(func(now time.Time) { acceptor.machine.Meet(now, record, answer.(gossip.JoinResponse)) })
 			}
 		})
 	})
@@ -321,11 +321,11 @@ func (n *node) up() bool { return n.machine != nil && !n.stopped }
 func (n *node) working() bool { return n.up() && !n.stalled && !n.blocked }
 
 func (n *node) signSummary(s signature.Statement) (*view.Summary, error) {
-	return wire.SealSummary(n.identity, n.w.network, s)
+	return wire.SignSummary(n.identity, n.w.network, s)
 }
 
-func (n *node) signRecord(c view.Contact) (*view.Contact, error) {
-	return wire.UnsealedContact(n.identity, n.w.network, c)
+func (n *node) signRecord(c view.MemberRecord) (*view.MemberRecord, error) {
+	return wire.UnsignedMemberRecord(n.identity, n.w.network, c)
 }
 
 // kill ends the process. Unsaved state is lost.
@@ -395,7 +395,7 @@ func (n *node) flush() {
 	if e.Streamed != nil {
 		n.stream.send(e.Streamed.Response)
 	}
-	for _, ev := range e.Notices {
+	for _, ev := range e.Events {
 		n.w.onEvent(n, ev)
 	}
 	n.arm()
@@ -422,15 +422,15 @@ func (n *node) save(s gossip.Save) {
 		n.disk.Own = *s.Own
 	}
 	n.disk.Update(s)
-	if s.ReserveChanged && n.w.savesAddresses {
-		n.disk.Reserve = append(n.disk.Reserve[:0], s.Reserve...)
+	if s.AddressCacheChanged && n.w.savesAddresses {
+		n.disk.AddressCache = append(n.disk.AddressCache[:0], s.AddressCache...)
 	}
 }
 
 // recordHeartbeats records when the node made each heartbeat that is not recorded yet.
 func (n *node) recordHeartbeats() {
-	b := n.machine.Beat(n.clock())
-	if incarnation := n.machine.Contact().Incarnation; incarnation != n.madeOf {
+	b := n.machine.Heartbeat(n.clock())
+	if incarnation := n.machine.MemberRecord().Incarnation; incarnation != n.madeOf {
 		n.made, n.madeOf = nil, incarnation
 	}
 	for uint64(len(n.made)) < b.Sequence {

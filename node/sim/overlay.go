@@ -81,7 +81,7 @@ func (w *world) graphs(up []*node, indexOf map[pki.ID]int32) (active, held, know
 			}
 		}
 		known[i] = held[i][:len(held[i]):len(held[i])] // clipped, so that appending to it copies
-		for _, a := range n.machine.Reserve() {
+		for _, a := range n.machine.AddressCache() {
 			link(known, a.ID)
 		}
 	}

@@ -91,7 +91,7 @@ func (s scale) addScraper(viewSize int) *member {
 		s.w.plan.View = usual
 		s.w.observe = func(n *node, e gossip.Effects) {
 			s.observe(n, e)
-			for _, event := range e.Notices {
+			for _, event := range e.Events {
 				if n == scraper.node && event.Kind == gossip.KindDead {
 					s.Errorf("the scraper declared %s dead", event.Name)
 				}

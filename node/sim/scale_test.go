@@ -265,7 +265,7 @@ func (s scale) revocation(revoker *member) {
 	grant.Roles = pki.Roles{}
 	signGrant()
 	if err := revoker.loop(s.Context(), func(now time.Time, m *gossip.Machine) {
-		if _, err := m.Rotate(now); err != nil || m.RevokeLeaves(now) != nil {
+		if _, err := m.Rotate(now); err != nil || m.RevokeCertificates(now) != nil {
 			s.Error("rotating or revoking the certificates failed")
 		}
 	}); err != nil {

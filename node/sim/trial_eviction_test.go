@@ -31,7 +31,7 @@ func TestTokenNetworkSpreadsAnEviction(t *testing.T) {
 
 	unaware := func() int {
 		return lists.Count(tr.survivors(), func(n *node) bool {
-			_, err := n.machine.Trust().Rulings.Judge(evicted.chain)
+			_, err := n.machine.Trust().Revocations.Judge(evicted.chain)
 			return err == nil && !n.cut
 		})
 	}
@@ -40,8 +40,8 @@ func TestTokenNetworkSpreadsAnEviction(t *testing.T) {
 	// The simulator has no TLS handshake to keep an evicted member out, so it must not run.
 	evicted.kill()
 	issuer.do(func(now time.Time) {
-		record := pki.Ruling{Sealer: issuer.identity.Key(), Node: evicted.id, Out: true, Version: pki.Ruling{}.Next(now)}
-		testutil.NoError(t, issuer.machine.Rule(now, testutil.Must(record.Seal(issuer.identity, tr.network))))
+		record := pki.Revocation{Signer: issuer.identity.Key(), Node: evicted.id, Out: true, Version: pki.Revocation{}.Next(now)}
+		testutil.NoError(t, issuer.machine.ApplyRevocation(now, testutil.Must(record.Sign(issuer.identity, tr.network))))
 	})
 	tr.await("the eviction reaches every connected member", 15*time.Second, unaware)
 

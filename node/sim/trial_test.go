@@ -48,7 +48,7 @@ func newTokenTrial(t *testing.T, scenario string, members, viewSize int) *tokenT
 	tr := &tokenTrial{world: testutil.Must(newWorld(p, *scaleSeed)), t: t, reported: map[pki.ID]bool{}}
 	tr.savesAddresses = true
 	tr.observe = func(_ *node, e gossip.Effects) {
-		for _, event := range e.Notices {
+		for _, event := range e.Events {
 			if event.Kind == gossip.KindDead {
 				tr.reported[event.Peer] = true
 			}

@@ -233,7 +233,7 @@ func (m *leaveMonitor) observe(n *node, e gossip.Effects) {
 		return
 	}
 
-	for _, ev := range e.Notices {
+	for _, ev := range e.Events {
 		leftAt, left := m.leftAt[ev.Peer]
 		switch {
 		case ev.Kind == gossip.KindLeft && left:
@@ -246,7 +246,7 @@ func (m *leaveMonitor) observe(n *node, e gossip.Effects) {
 	}
 }
 
-func (m *leaveMonitor) recordDeath(observer *node, ev gossip.Notice, when string) {
+func (m *leaveMonitor) recordDeath(observer *node, ev gossip.Event, when string) {
 	subject := m.w.byID[ev.Peer]
 	description := fmt.Sprintf("%s: %s declared %s dead %s: %s", time.Duration(m.w.now), observer.name, subject.name, when, ev.Detail)
 	m.falseDeaths = append(m.falseDeaths, description)

@@ -14,8 +14,8 @@ import (
 // saveAddressCache replaces the address cache. Each entry is stored under its node ID, and holds a timestamp, the
 // minimum epoch, the number of addresses, each address with its length, and the hash of the admission chain.
 func saveAddressCache(tx *bbolt.Tx, cache []gossip.Address) error {
-	if len(cache) > MaxReserve {
-		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(cache), MaxReserve)
+	if len(cache) > MaxCachedAddresses {
+		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(cache), MaxCachedAddresses)
 	}
 	if err := clearBucket(tx, bucketAddressCache); err != nil {
 		return err

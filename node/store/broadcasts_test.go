@@ -20,8 +20,8 @@ func TestDamagedBroadcastsFileIsRepaired(t *testing.T) {
 	var s gossip.Save
 	for i, payload := range []string{"first", "second"} {
 		b := pki.Broadcast{Sender: identity.Key(), Number: uint64(i + 1), Name: "deploy", Payload: []byte(payload)}
-		sealed := testutil.Must(b.Seal(identity, genesis.Network()))
-		s.Broadcasts = append(s.Broadcasts, records.SignedBroadcast{Broadcast: b, Statement: sealed, Chain: chain})
+		signed := testutil.Must(b.Sign(identity, genesis.Network()))
+		s.Broadcasts = append(s.Broadcasts, records.SignedBroadcast{Broadcast: b, Statement: signed, Chain: chain})
 	}
 	s.Changed[gossip.Broadcasts] = true
 	testutil.NoError(t, d.Save(s))

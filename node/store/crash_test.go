@@ -332,9 +332,9 @@ func writeForever(path string) {
 		own.Incarnation++
 		joiner := pki.ID([]byte(fmt.Sprintf("%032d", own.Sequence)))
 		save := gossip.Save{
-			Own:     &own,
-			Claims:  []records.ClaimRecord{{Token: token, Joiner: joiner, Chain: make([]byte, 1+own.Sequence%3000)}},
-			Reserve: []gossip.Address{reserveAddress(joiner, "10.0.0.1:1")}, ReserveChanged: true,
+			Own:          &own,
+			Claims:       []records.ClaimRecord{{Token: token, Joiner: joiner, Chain: make([]byte, 1+own.Sequence%3000)}},
+			AddressCache: []gossip.Address{cachedAddress(joiner, "10.0.0.1:1")}, AddressCacheChanged: true,
 		}
 		if err := d.Save(save); err != nil {
 			panic(err)
@@ -375,9 +375,9 @@ func TestKilledWhileWriting(t *testing.T) {
 		// Each save increases both counters, adds one claim and replaces the address cache, so these must all agree.
 		increase := saved.Own.Sequence - start.Sequence
 		joiner := pki.ID([]byte(fmt.Sprintf("%032d", saved.Own.Sequence)))
-		if saved.Own.Incarnation-start.Incarnation != increase || uint64(len(saved.Claims)) != increase || len(saved.Reserve) != 1 || saved.Reserve[0].ID != joiner {
+		if saved.Own.Incarnation-start.Incarnation != increase || uint64(len(saved.Claims)) != increase || len(saved.AddressCache) != 1 || saved.AddressCache[0].ID != joiner {
 			t.Fatalf("round %d: partial save: %+v, %d claims, address cache %+v",
-				round, saved.Own, len(saved.Claims), saved.Reserve)
+				round, saved.Own, len(saved.Claims), saved.AddressCache)
 		}
 		lastReported = saved.Own.Sequence
 	}

@@ -109,7 +109,7 @@ func TestWrongValues(t *testing.T) {
 	foreign := testutil.Must(newNomination(identity, otherNetwork.Genesis, 1))
 	badSignature := append([]byte(nil), chain.Bytes()...)
 	badSignature[len(badSignature)-1]++
-	claimName, addressName := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
+	claimName, addressName := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.AddressCache[0].ID[:]))
 	for name, c := range map[string]struct {
 		change func(*bbolt.Tx) error
 		want   string // without the prefix that names the operation
@@ -133,17 +133,17 @@ func TestWrongValues(t *testing.T) {
 		"numbers":                        {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
 		"ports":                          {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
 		"nomination":                     {rewrite(bucketNominations, string(tokenID[:]), nil), "state.db is damaged: nominations/" + tokenID.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
-		"foreign nomination":             {rewrite(bucketNominations, string(tokenID[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + tokenID.String() + ": parse nomination: invalid signature"},
-		"misplaced":                      {rewrite(bucketNominations, "12345678", nomination.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + tokenID.String() + ")"},
+		"foreign nomination":             {rewrite(bucketNominations, string(tokenID[:]), foreign.Envelope.AppendBinary(nil)), "state.db is damaged: nominations/" + tokenID.String() + ": parse nomination: invalid signature"},
+		"misplaced":                      {rewrite(bucketNominations, "12345678", nomination.Envelope.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + tokenID.String() + ")"},
 		"short key":                      {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
 		"claim":                          {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claimName + ": value is 8 bytes long, expected 9 to 4104"},
 		"long claim":                     {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claimName + ": value is 4105 bytes long, expected 9 to 4104"},
 		"old claim":                      {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claimName + ": timestamp is before 1970"},
-		"short address cache entry":      {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + addressName + ": truncated record"},
-		"truncated address cache entry":  {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + addressName + ": truncated record"},
-		"cut address":                    {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + addressName + ": truncated record"},
-		"address":                        {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + addressName + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
-		"trailing byte in address cache": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + addressName + ": admission chain hash has an invalid length (1 bytes)"},
+		"short address cache entry":      {rewrite(bucketAddressCache, string(saved.AddressCache[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + addressName + ": truncated record"},
+		"truncated address cache entry":  {rewrite(bucketAddressCache, string(saved.AddressCache[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + addressName + ": truncated record"},
+		"cut address":                    {rewrite(bucketAddressCache, string(saved.AddressCache[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + addressName + ": truncated record"},
+		"address":                        {rewrite(bucketAddressCache, string(saved.AddressCache[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + addressName + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
+		"trailing byte in address cache": {rewrite(bucketAddressCache, string(saved.AddressCache[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + addressName + ": admission chain hash has an invalid length (1 bytes)"},
 		"record":                         {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
 			b := []byte{2, 0, 0, 0, 0}
@@ -153,7 +153,7 @@ func TestWrongValues(t *testing.T) {
 		"service":       {rewrite(bucketOwn, keyServices, []byte("a:1\nb")), `state.db is damaged: own/services: address "b": missing port`},
 		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: too many addresses: 65 (maximum 64)"},
 		"oversized address cache": {func(tx *bbolt.Tx) error {
-			for i := range MaxReserve {
+			for i := range MaxCachedAddresses {
 				if err := put(tx, bucketAddressCache, fmt.Sprintf("%032d", i), make([]byte, 17)); err != nil {
 					return err
 				}

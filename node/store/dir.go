@@ -28,21 +28,21 @@ import (
 
 // The files in a data directory.
 const (
-	IdentityFile    = "identity.key" // PEM, PKCS #8, mode 0600
-	FounderFile     = "founder.key"  // same format; only on the node that created the network
-	ConfigFile      = "g2g.toml"
-	LastConfigFile  = "g2g.toml.last" // a copy, by which commands notice that ConfigFile was lost
-	StateFile       = "state.db"
-	SamplesFile     = "samples.db"     // the node's data; created by the first load
-	SeedsFile       = "seeds"          // addresses for rejoining the network; optional
-	TagsFile        = "tags"           // the tags from g2g tags set; created with the first one
-	HeardFile       = "heard"          // IDs of recently delivered broadcasts
-	BroadcastsFile  = "broadcasts.db"  // unexpired broadcasts; created with the first one
-	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
-	AdmissionsFile  = "admissions.db"  // the members that the node has seen
-	QueriesFile     = "queries"        // the latest signed queries
-	GrantsFile      = "grants.db"      // grants of roles
-	RulingsFile     = "rulings.db"     // revocation records; created with the first one
+	IdentityFile        = "identity.key" // PEM, PKCS #8, mode 0600
+	FounderFile         = "founder.key"  // same format; only on the node that created the network
+	ConfigFile          = "g2g.toml"
+	LastConfigFile      = "g2g.toml.last" // a copy, by which commands notice that ConfigFile was lost
+	StateFile           = "state.db"
+	SamplesFile         = "samples.db"     // the node's data; created by the first load
+	SeedsFile           = "seeds"          // addresses for rejoining the network; optional
+	TagsFile            = "tags"           // the tags from g2g tags set; created with the first one
+	HeardFile           = "heard"          // IDs of recently delivered broadcasts
+	BroadcastsFile      = "broadcasts.db"  // unexpired broadcasts; created with the first one
+	CertRevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
+	AdmissionsFile      = "admissions.db"  // the members that the node has seen
+	QueriesFile         = "queries"        // the latest signed queries
+	GrantsFile          = "grants.db"      // grants of roles
+	RevocationsFile     = "rulings.db"     // revocation records; created with the first one
 )
 
 // ConfigLockFile is an empty file that commands lock on Windows while they edit the configuration.

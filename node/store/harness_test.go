@@ -68,8 +68,8 @@ func newNomination(identity *pki.Identity, genesis pki.Genesis, seed byte) (reco
 		Network: genesis.Network(), Nominator: identity.Key(), TokenKey: token.Key(), Mode: pki.Server,
 		NotBefore: now.Unix(), NotAfter: now.Unix() + 3600, Uses: 1, Version: 1,
 	}
-	e, err := n.Seal(identity)
-	return records.SignedNomination{Nomination: n, Sealed: e}, err
+	e, err := n.Sign(identity)
+	return records.SignedNomination{Nomination: n, Envelope: e}, err
 }
 
 // foundedDir returns the open data directory of a network's first member.
@@ -103,13 +103,13 @@ func exampleSave(d *Dir) gossip.Save {
 			{Token: n.TokenID(), Joiner: pki.ID{1}, At: now.Unix(), Chain: []byte("chain 1")},
 			{Token: n.TokenID(), Joiner: pki.ID{2}, At: now.Unix() + 1, Chain: []byte("chain 2")},
 		},
-		Reserve: []gossip.Address{
+		AddressCache: []gossip.Address{
 			{Located: &view.Located{ID: pki.ID{1}, Addresses: []string{"10.0.0.1:7401", "a.example.org:1"}, Chain: [32]byte{7}}, Heard: now.Unix(), MinEpoch: 1<<64 - 1},
-			reserveAddress(pki.ID{2}),
+			cachedAddress(pki.ID{2}),
 		},
-		ReserveChanged:  true,
-		Services:        []string{"seeds.example.org:7401", "[::1]:7401"},
-		ServicesChanged: true,
+		AddressCacheChanged: true,
+		AddedSeeds:          []string{"seeds.example.org:7401", "[::1]:7401"},
+		AddedSeedsChanged:   true,
 	}
 }
 
@@ -121,14 +121,14 @@ func newRevocations(d *Dir, n int) (list []records.SignedRevocation) {
 	}
 	identity := testutil.Must(d.Identity())
 	for i := range n {
-		r := pki.Ruling{Sealer: identity.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1, Reason: "stolen"}
-		list = append(list, records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(identity, genesis.Network())), Chain: chain})
+		r := pki.Revocation{Signer: identity.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1, Reason: "stolen"}
+		list = append(list, records.SignedRevocation{Revocation: r, Statement: testutil.Must(r.Sign(identity, genesis.Network())), Chain: chain})
 	}
 	return list
 }
 
-// reserveAddress returns an address cache entry for a member that has never been heard from.
-func reserveAddress(id pki.ID, addresses ...string) gossip.Address {
+// cachedAddress returns an address cache entry for a member that has never been heard from.
+func cachedAddress(id pki.ID, addresses ...string) gossip.Address {
 	return gossip.Address{Located: &view.Located{ID: id, Addresses: addresses}}
 }
 
@@ -149,7 +149,7 @@ func describeState(d *Dir) string {
 	s := fmt.Sprintf("%x %x %v %v\n", genesis.Network(), chain.Bytes(), ok, err)
 	saved, err := d.Load()
 	s += fmt.Sprintf("%+v %v\n", saved, err)
-	list, err := d.Rulings(genesis)
+	list, err := d.Revocations(genesis)
 	s += fmt.Sprintf("%+v %v\n", list, err)
 	gossipPort, registerPort, err := d.Ports()
 	s += fmt.Sprintf("%d %d %v\n", gossipPort, registerPort, err)
@@ -207,8 +207,8 @@ var errFault = errors.New("the disk is gone")
 
 // revocationSave returns an update that replaces the revocation records with list.
 func revocationSave(list []records.SignedRevocation) gossip.Save {
-	s := gossip.Save{Tables: gossip.Tables{Rulings: list}}
-	s.Changed[gossip.Rulings] = true
+	s := gossip.Save{Tables: gossip.Tables{Revocations: list}}
+	s.Changed[gossip.Revocations] = true
 	return s
 }
 

@@ -21,24 +21,24 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 	testutil.NoError(t, err)
 	const want = 3
 	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, want))))
-	whole := testutil.Must(d.root.ReadFile(RulingsFile))
+	whole := testutil.Must(d.root.ReadFile(RevocationsFile))
 	// Cut at the start, in the header, after the header, in a record, and before the last record.
-	sizes := []int{0, 5, len(rulingsFile.header), len(whole) / 2, len(wholeRecords(rulingsFile.recordFormat, whole[:len(whole)-1]))}
+	sizes := []int{0, 5, len(revocationsFile.header), len(whole) / 2, len(wholeRecords(revocationsFile.recordFormat, whole[:len(whole)-1]))}
 	for _, size := range sizes {
-		testutil.NoError(t, d.root.WriteFile(RulingsFile, whole[:size], 0o600))
+		testutil.NoError(t, d.root.WriteFile(RevocationsFile, whole[:size], 0o600))
 		warnings := 0
 		got := d.Tables(genesis, func(error) { warnings++ })
-		if len(got.Rulings) != want || warnings != 1 || !bytes.Equal(testutil.Must(d.root.ReadFile(RulingsFile)), whole) {
+		if len(got.Revocations) != want || warnings != 1 || !bytes.Equal(testutil.Must(d.root.ReadFile(RevocationsFile)), whole) {
 			t.Errorf("cut at %d: got %d of %d records and %d warnings, want all, one warning and a repaired file",
-				size, len(got.Rulings), want, warnings)
+				size, len(got.Revocations), want, warnings)
 		}
 	}
 	// A crash between the two writes leaves the second copy stale. That copy must be updated from the first.
-	stale := gossip.Tables{Rulings: testutil.Must(d.Rulings(genesis))[1:]}
-	testutil.NoError(t, d.saveRecords(rulingsFile.secondCopy(), rulingsFile.encode(stale)))
+	stale := gossip.Tables{Revocations: testutil.Must(d.Revocations(genesis))[1:]}
+	testutil.NoError(t, d.saveRecords(revocationsFile.secondCopy(), revocationsFile.encode(stale)))
 	got := d.Tables(genesis, func(err error) { t.Error(err) })
-	if _, second := d.tableBytes(rulingsFile); len(got.Rulings) != want || !bytes.Equal(second, whole) {
-		t.Errorf("with a stale copy: %d of %d records", len(got.Rulings), want)
+	if _, second := d.tableBytes(revocationsFile); len(got.Revocations) != want || !bytes.Equal(second, whole) {
+		t.Errorf("with a stale copy: %d of %d records", len(got.Revocations), want)
 	}
 }
 

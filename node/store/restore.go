@@ -250,7 +250,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 	}
 
 	if intact { // the seed addresses that were added or removed since the backup
-		if err := r.staging.Save(gossip.Save{Services: newer.Services, ServicesChanged: true}); err != nil {
+		if err := r.staging.Save(gossip.Save{AddedSeeds: newer.AddedSeeds, AddedSeedsChanged: true}); err != nil {
 			return err
 		}
 	}

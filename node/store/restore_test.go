@@ -119,7 +119,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 		// HeardFile.
 		genesis, _, _, _ := d.Membership()
 		later := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 3))
-		testutil.NoError(t, d.Save(gossip.Save{Nominations: []records.SignedNomination{later}, Tables: gossip.Tables{Rulings: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
+		testutil.NoError(t, d.Save(gossip.Save{Nominations: []records.SignedNomination{later}, Tables: gossip.Tables{Revocations: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
 		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
 		// The third token is recorded only in state.db, so it cannot be revoked if that file is damaged.
 		wantRevoked := 3
@@ -141,7 +141,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 				t.Errorf("%s changed", name)
 			}
 		}
-		if got := testutil.Must(openDir(t, path).Rulings(genesis)); len(got) != 5 {
+		if got := testutil.Must(openDir(t, path).Revocations(genesis)); len(got) != 5 {
 			t.Errorf("%d of 5 revocation records remain", len(got))
 		}
 	}
@@ -303,9 +303,9 @@ func TestTagsInBackups(t *testing.T) {
 // Only the same node keeps its configuration and seed addresses, and goes without a founder key that was removed.
 func TestRestoreUndoesNoLocalChange(t *testing.T) {
 	d := foundedDir(t)
-	testutil.NoError(t, d.Save(gossip.Save{Services: []string{"old:1"}, ServicesChanged: true}))
+	testutil.NoError(t, d.Save(gossip.Save{AddedSeeds: []string{"old:1"}, AddedSeedsChanged: true}))
 	archive := backupOf(t, d, BackupOptions{})
-	testutil.NoError(t, d.Save(gossip.Save{Services: []string{"new:1"}, ServicesChanged: true}))
+	testutil.NoError(t, d.Save(gossip.Save{AddedSeeds: []string{"new:1"}, AddedSeedsChanged: true}))
 	testutil.NoError(t, errors.Join(d.root.Remove(FounderFile), d.root.WriteFile(ConfigFile, []byte("# later\n"), 0o600), d.Close()))
 	_, otherNode := stoppedNode(t)
 	withoutIdentity := copyTree(t, d.Path())
@@ -316,7 +316,7 @@ func TestRestoreUndoesNoLocalChange(t *testing.T) {
 		restored := openDir(t, path)
 		kept := map[string]bool{
 			"configuration":              string(testutil.Must(restored.readSmallFile(ConfigFile))) == "# later\n",
-			"seed addresses":             slices.Equal(testutil.Must(restored.Load()).Services, []string{"new:1"}),
+			"seed addresses":             slices.Equal(testutil.Must(restored.Load()).AddedSeeds, []string{"new:1"}),
 			"removal of the key":         !restored.has(FounderFile),
 			"report of the unused files": r.ConfigDiffers && r.FounderOmitted,
 		}

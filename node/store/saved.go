@@ -13,9 +13,9 @@ import (
 
 // Limits on the saved state. Save rejects anything larger.
 const (
-	MaxNominations = records.MaxNominations
-	MaxClaims      = records.MaxClaims
-	MaxReserve     = 1000
+	MaxNominations     = records.MaxNominations
+	MaxClaims          = records.MaxClaims
+	MaxCachedAddresses = 1000
 
 	maxChain = 4 << 10 // bytes; a chain of pki.MaxDepth links is below it
 )
@@ -62,7 +62,7 @@ func (d *Dir) Save(s Changes) error {
 
 func changesStateFile(s gossip.Save) bool {
 	return s.Own != nil || len(s.Nominations)+len(s.DropNominations)+len(s.Claims) > 0 ||
-		s.ReserveChanged || s.ServicesChanged
+		s.AddressCacheChanged || s.AddedSeedsChanged
 }
 
 // SaveAll replaces all saved state with s.
@@ -80,7 +80,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 		}
 		return save(tx, gossip.Save{
 			Own: &s.Own, Nominations: s.Nominations, Claims: s.Claims,
-			Reserve: s.Reserve, ReserveChanged: true, Services: s.Services, ServicesChanged: true,
+			AddressCache: s.AddressCache, AddressCacheChanged: true, AddedSeeds: s.AddedSeeds, AddedSeedsChanged: true,
 		})
 	})
 	if err != nil {
@@ -99,7 +99,7 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 
 	for _, n := range s.Nominations {
 		id := n.TokenID()
-		if err := put(tx, bucketNominations, string(id[:]), n.Sealed.AppendBinary(nil)); err != nil {
+		if err := put(tx, bucketNominations, string(id[:]), n.Envelope.AppendBinary(nil)); err != nil {
 			return err
 		}
 	}
@@ -114,13 +114,13 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 		}
 	}
 
-	if s.ReserveChanged {
-		if err := saveAddressCache(tx, s.Reserve); err != nil {
+	if s.AddressCacheChanged {
+		if err := saveAddressCache(tx, s.AddressCache); err != nil {
 			return err
 		}
 	}
-	if s.ServicesChanged {
-		if err := saveServices(tx, s.Services); err != nil {
+	if s.AddedSeedsChanged {
+		if err := saveSeeds(tx, s.AddedSeeds); err != nil {
 			return err
 		}
 	}
@@ -169,7 +169,7 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	if s.Own, err = loadOwn(tx); err != nil {
 		return s, err
 	}
-	if s.Services, err = loadServices(tx); err != nil {
+	if s.AddedSeeds, err = loadSeeds(tx); err != nil {
 		return s, err
 	}
 
@@ -191,9 +191,9 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 		return s, err
 	}
 
-	return s, each(tx, bucketAddressCache, len(pki.ID{}), MaxReserve, func(key string, b []byte) error {
+	return s, each(tx, bucketAddressCache, len(pki.ID{}), MaxCachedAddresses, func(key string, b []byte) error {
 		a, err := parseCachedAddress(key, b)
-		s.Reserve = append(s.Reserve, a)
+		s.AddressCache = append(s.AddressCache, a)
 		return err
 	})
 }

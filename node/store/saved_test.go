@@ -21,7 +21,7 @@ func TestOwnCountersNeverDecrease(t *testing.T) {
 		"save state: this node's epoch cannot decrease: got 19, previously saved 20":                 {Sequence: 99, Incarnation: 9, Epoch: 19, MinEpoch: 9},
 		"save state: this node's minimum epoch cannot decrease: got 4, previously saved 5":           {Sequence: 99, Incarnation: 9, Epoch: 99, MinEpoch: 4},
 	} {
-		expectError(t, d.Save(gossip.Save{Own: &own, ReserveChanged: true}), want)
+		expectError(t, d.Save(gossip.Save{Own: &own, AddressCacheChanged: true}), want)
 		if describeState(d) != before {
 			t.Error("the refused Save changed the state")
 		}
@@ -37,7 +37,7 @@ func TestDropNomination(t *testing.T) {
 	claimed := saved.Claims[0].Token
 	testutil.NoError(t, d.Save(gossip.Save{DropNominations: []pki.TokenID{claimed, {1, 2, 3}}}))
 	after := testutil.Must(d.Load())
-	if len(after.Nominations) != 1 || after.Nominations[0].TokenID() == claimed || len(after.Claims) != 0 || len(after.Reserve) != 2 {
+	if len(after.Nominations) != 1 || after.Nominations[0].TokenID() == claimed || len(after.Claims) != 0 || len(after.AddressCache) != 2 {
 		t.Errorf("got %+v, want the nomination and its claims dropped, and the rest unchanged", after)
 	}
 	// A nomination that is saved and dropped in the same update is gone.
@@ -51,27 +51,27 @@ func TestDropNomination(t *testing.T) {
 func TestSaveAllLeavesNothingElse(t *testing.T) {
 	d := populatedDir(t)
 	saved := testutil.Must(d.Load())
-	saved.Nominations, saved.Claims, saved.Reserve, saved.Services = saved.Nominations[:1], nil, saved.Reserve[:1], nil
+	saved.Nominations, saved.Claims, saved.AddressCache, saved.AddedSeeds = saved.Nominations[:1], nil, saved.AddressCache[:1], nil
 	testutil.NoError(t, d.SaveAll(saved))
-	if got := testutil.Must(d.Load()); len(got.Nominations) != 1 || got.Claims != nil || len(got.Reserve) != 1 || got.Services != nil || got.Own != saved.Own {
+	if got := testutil.Must(d.Load()); len(got.Nominations) != 1 || got.Claims != nil || len(got.AddressCache) != 1 || got.AddedSeeds != nil || got.Own != saved.Own {
 		t.Errorf("Load = %+v, want only %+v", got, saved)
 	}
 }
 
-// A save replaces the whole address cache if ReserveChanged is set, and otherwise keeps the two entries of
+// A save replaces the whole address cache if AddressCacheChanged is set, and otherwise keeps the two entries of
 // populatedDir.
 func TestAddressCacheIsReplaced(t *testing.T) {
 	d := populatedDir(t)
-	testutil.NoError(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
-	if n := len(testutil.Must(d.Load()).Reserve); n != 2 {
+	testutil.NoError(t, d.Save(gossip.Save{AddressCache: nil, Own: ownOf(d)}))
+	if n := len(testutil.Must(d.Load()).AddressCache); n != 2 {
 		t.Errorf("got %d cached addresses after a save without ReserveChanged, want 2", n)
 	}
-	testutil.NoError(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserveAddress(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
-	if got := testutil.Must(d.Load()).Reserve; len(got) != 1 || got[0].ID != (pki.ID{9}) {
+	testutil.NoError(t, d.Save(gossip.Save{AddressCache: []gossip.Address{cachedAddress(pki.ID{9}, "[::1]:1")}, AddressCacheChanged: true}))
+	if got := testutil.Must(d.Load()).AddressCache; len(got) != 1 || got[0].ID != (pki.ID{9}) {
 		t.Errorf("got address cache %+v, want only the new entry", got)
 	}
-	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
-	if n := len(testutil.Must(d.Load()).Reserve); n != 0 {
+	testutil.NoError(t, d.Save(gossip.Save{AddressCacheChanged: true}))
+	if n := len(testutil.Must(d.Load()).AddressCache); n != 0 {
 		t.Errorf("got %d cached addresses after saving an empty cache, want 0", n)
 	}
 }
@@ -81,16 +81,16 @@ func TestSaveRefusals(t *testing.T) {
 	d := populatedDir(t)
 	before := describeState(d)
 	id := pki.ID{7}
-	many := make([]gossip.Address, MaxReserve+1)
+	many := make([]gossip.Address, MaxCachedAddresses+1)
 	claims := make([]records.ClaimRecord, MaxClaims+1)
 	for i := range claims {
 		claims[i] = records.ClaimRecord{Joiner: pki.ID{byte(i >> 16), byte(i >> 8), byte(i)}, Chain: []byte{1}}
 	}
 	for want, s := range map[string]gossip.Save{
-		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {Reserve: many, ReserveChanged: true},
-		`save state: address cache: address "x": missing port`:                                                             {Reserve: []gossip.Address{reserveAddress(id, "x")}, ReserveChanged: true},
-		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserveAddress(id, make([]string, 17)...)}, ReserveChanged: true},
-		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserveAddress(id, "").Located, Heard: -1}}, ReserveChanged: true},
+		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {AddressCache: many, AddressCacheChanged: true},
+		`save state: address cache: address "x": missing port`:                                                             {AddressCache: []gossip.Address{cachedAddress(id, "x")}, AddressCacheChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {AddressCache: []gossip.Address{cachedAddress(id, make([]string, 17)...)}, AddressCacheChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {AddressCache: []gossip.Address{{Located: cachedAddress(id, "").Located, Heard: -1}}, AddressCacheChanged: true},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}}}},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (-1) or admission chain length (1 bytes)":   {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (4097 bytes)": {Claims: []records.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
@@ -117,17 +117,17 @@ func TestNominationsAreBounded(t *testing.T) {
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
 }
 
-// A save replaces the two seed addresses of populatedDir only if ServicesChanged is set and the new ones are valid.
+// A save replaces the two seed addresses of populatedDir only if AddedSeedsChanged is set and the new ones are valid.
 func TestSeedAddressesAreReplaced(t *testing.T) {
 	d := populatedDir(t)
-	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
-	if n := len(testutil.Must(d.Load()).Services); n != 2 {
+	testutil.NoError(t, d.Save(gossip.Save{AddressCacheChanged: true}))
+	if n := len(testutil.Must(d.Load()).AddedSeeds); n != 2 {
 		t.Errorf("got %d seed addresses after a save without ServicesChanged, want 2", n)
 	}
-	expectError(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
-	expectError(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
-	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
-	if got := testutil.Must(d.Load()).Services; got != nil {
+	expectError(t, d.Save(gossip.Save{AddedSeeds: []string{"a:1", "a\n:1"}, AddedSeedsChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
+	expectError(t, d.Save(gossip.Save{AddedSeeds: make([]string, 65), AddedSeedsChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
+	testutil.NoError(t, d.Save(gossip.Save{AddedSeedsChanged: true}))
+	if got := testutil.Must(d.Load()).AddedSeeds; got != nil {
 		t.Errorf("got seed addresses %q after saving an empty list, want none", got)
 	}
 }

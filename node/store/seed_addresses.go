@@ -10,19 +10,19 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// saveServices stores the seed addresses that an operator added, one per line.
-func saveServices(tx *bbolt.Tx, services []string) error {
-	if err := checkServices(services); err != nil {
+// saveSeeds stores the seed addresses that an operator added, one per line.
+func saveSeeds(tx *bbolt.Tx, seeds []string) error {
+	if err := checkSeeds(seeds); err != nil {
 		return fmt.Errorf("seed addresses: %w", err)
 	}
-	return put(tx, bucketOwn, keyServices, []byte(strings.Join(services, "\n")))
+	return put(tx, bucketOwn, keyServices, []byte(strings.Join(seeds, "\n")))
 }
 
-func checkServices(services []string) error {
-	if len(services) > view.MaxServices {
-		return fmt.Errorf("too many addresses: %d (maximum %d)", len(services), view.MaxServices)
+func checkSeeds(seeds []string) error {
+	if len(seeds) > view.MaxSeeds {
+		return fmt.Errorf("too many addresses: %d (maximum %d)", len(seeds), view.MaxSeeds)
 	}
-	for _, a := range services {
+	for _, a := range seeds {
 		if err := pki.CheckAddress(a); err != nil {
 			return err
 		}
@@ -30,14 +30,14 @@ func checkServices(services []string) error {
 	return nil
 }
 
-func loadServices(tx *bbolt.Tx) ([]string, error) {
+func loadSeeds(tx *bbolt.Tx) ([]string, error) {
 	b, err := get(tx, bucketOwn, keyServices)
 	if err != nil || len(b) == 0 {
 		return nil, err
 	}
-	services := strings.Split(string(b), "\n")
-	if err := checkServices(services); err != nil {
+	seeds := strings.Split(string(b), "\n")
+	if err := checkSeeds(seeds); err != nil {
 		return nil, damaged(bucketOwn, keyServices, "%w", err)
 	}
-	return services, nil
+	return seeds, nil
 }

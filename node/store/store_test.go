@@ -111,7 +111,7 @@ func TestInitAndReopen(t *testing.T) {
 	}
 	saved := testutil.Must(d.Load())
 	want := exampleSave(d)
-	if saved.Own != *want.Own || len(saved.Nominations) != 2 || !reflect.DeepEqual(saved.Claims, want.Claims) || !reflect.DeepEqual(saved.Reserve, want.Reserve) || !slices.Equal(saved.Services, want.Services) {
+	if saved.Own != *want.Own || len(saved.Nominations) != 2 || !reflect.DeepEqual(saved.Claims, want.Claims) || !reflect.DeepEqual(saved.AddressCache, want.AddressCache) || !slices.Equal(saved.AddedSeeds, want.AddedSeeds) {
 		t.Errorf("\ngot  %+v\nwant %+v", saved, want)
 	}
 	if a, b, err := d.Ports(); a != 7401 || b != 7402 || err != nil {

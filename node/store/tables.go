@@ -33,33 +33,33 @@ type tableFile struct {
 
 // tableFiles lists the files that are saved, loaded, backed up and restored as tables. Nominations
 // are in the state file instead, and broadcastsFile is not backed up.
-var tableFiles = []tableFile{rulingsFile, revocationsFile, grantsFile}
+var tableFiles = []tableFile{revocationsFile, certRevocationsFile, grantsFile}
 
-var rulingsFile = tableFile{
-	recordFormat: recordFormat{name: RulingsFile, header: "g2g rulings 1\n", maxRecords: records.MaxRevocations, maxBytes: 2 * records.MaxRevocationBytes},
-	kind:         gossip.Rulings, what: "revocation records",
-	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Rulings, wire.EncodeRuling) },
+var revocationsFile = tableFile{
+	recordFormat: recordFormat{name: RevocationsFile, header: "g2g rulings 1\n", maxRecords: records.MaxRevocations, maxBytes: 2 * records.MaxRevocationBytes},
+	kind:         gossip.Revocations, what: "revocation records",
+	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Revocations, wire.EncodeRevocation) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
-		return appendParsed(&t.Rulings, gate.ParseRuling, record)
+		return appendParsed(&t.Revocations, gate.ParseRevocation, record)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
-		table := records.NewRevocationTable(r.identity.Key(), backup.Rulings)
-		table.Take(r.now, target.Rulings)
+		table := records.NewRevocationTable(r.identity.Key(), backup.Revocations)
+		table.Take(r.now, target.Revocations)
 		for _, s := range table.All() {
-			if s.Sealer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
+			if s.Signer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
 				r.StandingTokens = append(r.StandingTokens, s.Token.String())
 			}
 		}
-		return gossip.Tables{Rulings: table.All()}
+		return gossip.Tables{Revocations: table.All()}
 	},
 }
 
-var revocationsFile = tableFile{
-	recordFormat: recordFormat{name: RevocationsFile, header: "g2g revocations 1\n", maxRecords: records.MaxCertRevocations, maxBytes: 32 << 20},
-	kind:         gossip.Revocations, what: "certificate revocations",
+var certRevocationsFile = tableFile{
+	recordFormat: recordFormat{name: CertRevocationsFile, header: "g2g revocations 1\n", maxRecords: records.MaxCertRevocations, maxBytes: 32 << 20},
+	kind:         gossip.CertRevocations, what: "certificate revocations",
 	encode: func(t gossip.Tables) (records [][]byte) {
-		for _, c := range t.Revocations {
-			records = append(records, c.Sealed.AppendBinary(nil))
+		for _, c := range t.CertRevocations {
+			records = append(records, c.Envelope.AppendBinary(nil))
 		}
 		return records
 	},
@@ -68,14 +68,14 @@ var revocationsFile = tableFile{
 		if err != nil {
 			return err
 		}
-		return appendParsed(&t.Revocations, gate.Revocation, e)
+		return appendParsed(&t.CertRevocations, gate.CertRevocation, e)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		table := records.NewCertRevocationTable()
-		for _, c := range slices.Concat(target.Revocations, backup.Revocations) {
+		for _, c := range slices.Concat(target.CertRevocations, backup.CertRevocations) {
 			table.Add(r.now, c)
 		}
-		return gossip.Tables{Revocations: table.All()}
+		return gossip.Tables{CertRevocations: table.All()}
 	},
 }
 
@@ -180,12 +180,12 @@ func (d *Dir) Tables(genesis pki.Genesis, warn func(error)) gossip.Tables {
 	return t
 }
 
-// Rulings reads and verifies the saved revocation records. If both copies are damaged, it returns the
+// Revocations reads and verifies the saved revocation records. If both copies are damaged, it returns the
 // records before the damage together with an error.
-func (d *Dir) Rulings(genesis pki.Genesis) ([]records.SignedRevocation, error) {
+func (d *Dir) Revocations(genesis pki.Genesis) ([]records.SignedRevocation, error) {
 	var t gossip.Tables
-	_, err := d.loadTable(rulingsFile, genesis, &t)
-	return t.Rulings, err
+	_, err := d.loadTable(revocationsFile, genesis, &t)
+	return t.Revocations, err
 }
 
 // mergeTables adds the target's records to those of the backup. Either file may be damaged, and the
@@ -224,7 +224,7 @@ func withTableLimits(limits map[string]int64) map[string]int64 {
 
 // CheckMembership returns why the stored revocation records say that the owner of chain is no longer a member, or nil.
 func (d *Dir) CheckMembership(genesis pki.Genesis, chain pki.Chain, now time.Time) error {
-	saved, _ := d.Rulings(genesis) // a damaged file is refilled by peers when the node starts
+	saved, _ := d.Revocations(genesis) // a damaged file is refilled by peers when the node starts
 	ends, err := records.NewRevocationTable(chain.Subject(), saved).Set().Judge(chain)
 	if err != nil {
 		return err

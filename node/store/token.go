@@ -55,7 +55,7 @@ func parseNomination(key string, b []byte, genesis pki.Genesis) (records.SignedN
 	if id := n.TokenID(); string(id[:]) != key {
 		return records.SignedNomination{}, damaged(bucketNominations, key, "record belongs to a different token (%s)", id)
 	}
-	return records.SignedNomination{Nomination: n, Sealed: e}, nil
+	return records.SignedNomination{Nomination: n, Envelope: e}, nil
 }
 
 // parseClaim decodes a claim. Its key holds the token ID and the joiner's ID, and b holds a timestamp (8 bytes) and a

@@ -113,7 +113,7 @@ func ListenText(address, sources, mode string) string {
 }
 
 // describeRule names a route or forward in a report. It omits Local, which gives no access beyond the allow list.
-func describeRule(kind config.RuleKind, p config.Passage) string {
+func describeRule(kind config.RuleKind, p config.Rule) string {
 	protocol := p.Protocol
 	switch protocol {
 	case "", config.ProtocolGRPC:
@@ -209,11 +209,11 @@ func withNarrowedListeners(before, after config.Config) config.Config {
 }
 
 // narrows reports whether every client that may connect to the forward p could connect to old.
-func narrows(p, old config.Passage) bool {
+func narrows(p, old config.Rule) bool {
 	isNew := func(n netip.Prefix) bool {
 		return !slices.ContainsFunc(old.Networks(), func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Overlaps(n) })
 	}
-	mode := func(p config.Passage) uint64 {
+	mode := func(p config.Rule) uint64 {
 		bits, _ := strconv.ParseUint(cmp.Or(p.SocketMode, "0600"), 8, 32) // the rule is valid
 		return bits
 	}
@@ -308,7 +308,7 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 // namer returns a function that returns the name of a member, or "" if it is not known. It asks the
 // network only about members that the node does not list.
 func (c *Client) namer(ctx context.Context) func(id string) string {
-	p, _ := c.Picture(ctx) // names are optional, so errors only leave them unknown
+	p, _ := c.Snapshot(ctx) // names are optional, so errors only leave them unknown
 	names := p.names()
 	return func(id string) string {
 		if _, known := names[id]; !known && cli.CheckID(id) == nil {

@@ -39,7 +39,7 @@ func (c *Client) holders(ctx context.Context, a *cli.App, oldRoles, newRoles []s
 	defer cancel()
 
 	// The result only adds detail to a report, so a call that fails counts as an empty answer.
-	p, _ := c.Picture(ctx)
+	p, _ := c.Snapshot(ctx)
 	if p.Self.RolesState == "" || p.Self.Status.Isolated { // an isolated node may lack grants
 		return nil
 	}

@@ -19,7 +19,7 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 	members := []pki.ID{{1}, {2}, {3}}
 	randomConfig := func() (c config.Config) {
 		for range random.IntN(4) {
-			p := config.Passage{Service: "db", Address: fmt.Sprint("127.0.0.1:", random.IntN(2))}
+			p := config.Rule{Service: "db", Address: fmt.Sprint("127.0.0.1:", random.IntN(2))}
 			if random.IntN(5) > 0 {
 				p.Allow = config.Allow(cli.Matching([]string{members[0].String(), members[1].String(), "*"}, func(string) bool { return random.IntN(3) == 0 })...)
 			}
@@ -32,7 +32,7 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 		changes := DiffAccess(before, after)
 		for _, id := range members {
 			allowed := func(c config.Config, address string) bool {
-				return slices.ContainsFunc(c.Forwards, func(p config.Passage) bool { return p.Address == address && p.Allow.Matcher()(id) })
+				return slices.ContainsFunc(c.Forwards, func(p config.Rule) bool { return p.Address == address && p.Allow.Matcher()(id) })
 			}
 			// at[0] is the forward under test, and at[1] is the other one.
 			for _, at := range [][2]string{{"127.0.0.1:0", "127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:0"}} {
@@ -93,7 +93,7 @@ func TestDiffAccessWithRoles(t *testing.T) {
 	}
 	route := func(entries string) config.Config {
 		list := config.Allow(strings.Fields(strings.NewReplacer("A", a, "B", b, "C", c).Replace(entries))...)
-		return config.Config{Routes: []config.Passage{{Service: "db", Address: "x:1", Allow: list}}}
+		return config.Config{Routes: []config.Rule{{Service: "db", Address: "x:1", Allow: list}}}
 	}
 	short := strings.NewReplacer(a, "A", b, "B", c, "C", "the gRPC route for db at x:1", "db")
 	for _, c := range []struct {
@@ -125,7 +125,7 @@ func TestDiffAccessWithRoles(t *testing.T) {
 // pair, the wider configuration comes first.
 func TestOnlyAWiderListenerIsAGain(t *testing.T) {
 	with := func(sources, mode string) config.Config {
-		return config.Config{Forwards: []config.Passage{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode, Allow: config.Allow("*")}}}
+		return config.Config{Forwards: []config.Rule{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode, Allow: config.Allow("*")}}}
 	}
 	for _, c := range [][2]config.Config{
 		{with("10.0.0.0/8", ""), with("10.1.0.0/16 10.2.0.1", "")},

@@ -57,16 +57,16 @@ func Run(a *cli.App, run func(ctx context.Context, node *Client, args []string) 
 }
 
 // Fetch returns a snapshot of the node that the user selected.
-func Fetch(ctx context.Context, a *cli.App) (Picture, error) { return FetchWith(ctx, a, "") }
+func Fetch(ctx context.Context, a *cli.App) (Snapshot, error) { return FetchWith(ctx, a, "") }
 
 // FetchWith is like Fetch, but first has the node look up a peer that may be outside its view.
-func FetchWith(ctx context.Context, a *cli.App, peer string) (Picture, error) {
-	return Ask(ctx, a, func(c *Client) (Picture, error) { return c.PictureWith(ctx, peer) })
+func FetchWith(ctx context.Context, a *cli.App, peer string) (Snapshot, error) {
+	return Ask(ctx, a, func(c *Client) (Snapshot, error) { return c.SnapshotWith(ctx, peer) })
 }
 
 // FetchServing is like Fetch, but first has the node look up a service that its view may lack.
-func FetchServing(ctx context.Context, a *cli.App, service string) (Picture, error) {
-	return Ask(ctx, a, func(c *Client) (Picture, error) { return c.PictureServing(ctx, service) })
+func FetchServing(ctx context.Context, a *cli.App, service string) (Snapshot, error) {
+	return Ask(ctx, a, func(c *Client) (Snapshot, error) { return c.SnapshotServing(ctx, service) })
 }
 
 // TooOld returns the error for a feature that the running node lacks.

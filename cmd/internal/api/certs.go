@@ -38,11 +38,11 @@ type RotatedView struct {
 }
 
 // CertsOf returns the certificate of the node, followed by those of its peers.
-func CertsOf(p Picture) []ChainView {
-	certs := []ChainView{{certOf(p.Self.ID, p.Self.Name, p.Self.Leaf), p.Self.Chain}}
+func CertsOf(p Snapshot) []ChainView {
+	certs := []ChainView{{certOf(p.Self.ID, p.Self.Name, p.Self.Certificate), p.Self.Chain}}
 	certs[0].Self = true
 	for _, peer := range p.Peers {
-		certs = append(certs, ChainView{certOf(peer.ID, peer.Name, peer.Leaf), peer.chain})
+		certs = append(certs, ChainView{certOf(peer.ID, peer.Name, peer.Certificate), peer.chain})
 	}
 	return certs
 }
@@ -52,7 +52,7 @@ func certOf(id, name string, l CertSummaryView) CertView {
 }
 
 // NameOf returns the name of a node in the snapshot, or else its ID.
-func NameOf(p Picture, id string) string { return cmp.Or(p.names()[id], id) }
+func NameOf(p Snapshot, id string) string { return cmp.Or(p.names()[id], id) }
 
 // CertText describes a certificate's epoch and expiry in one line.
 func CertText(l CertSummaryView, now time.Time) string {
@@ -121,5 +121,5 @@ func quarterOf(c ChainView) time.Duration {
 	if c.NotBefore == nil {
 		return 0
 	}
-	return (c.NotAfter.Sub(*c.NotBefore) - pki.LeafBackdate) / 4
+	return (c.NotAfter.Sub(*c.NotBefore) - pki.CertificateBackdate) / 4
 }

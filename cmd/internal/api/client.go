@@ -119,25 +119,25 @@ func each[Request, Reply any](
 // Close closes the connection to the node.
 func (c *Client) Close() { _ = c.Conn.Close() }
 
-// Picture returns a snapshot of the node's state.
-func (c *Client) Picture(ctx context.Context) (Picture, error) {
+// Snapshot returns a snapshot of the node's state.
+func (c *Client) Snapshot(ctx context.Context) (Snapshot, error) {
 	s, err := within(ctx, CallTimeout, c.RPC.Show, &adminpb.ShowRequest{})
 	if err != nil {
-		return Picture{}, err
+		return Snapshot{}, err
 	}
-	return c.On.pictureOf(s), nil
+	return c.On.snapshotOf(s), nil
 }
 
 // Watch calls visit with the current snapshot and each new one, until visit fails, ctx is done or the node stops. It
 // never returns nil.
-func (c *Client) Watch(ctx context.Context, visit func(Picture) error) error {
+func (c *Client) Watch(ctx context.Context, visit func(Snapshot) error) error {
 	return c.watch(ctx, &adminpb.WatchRequest{}, visit)
 }
 
-func (c *Client) watch(ctx context.Context, request *adminpb.WatchRequest, visit func(Picture) error) error {
+func (c *Client) watch(ctx context.Context, request *adminpb.WatchRequest, visit func(Snapshot) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
-	err := each(ctx, c.RPC.Watch, request, func(s *adminpb.Snapshot) error { return visit(c.On.pictureOf(s)) })
+	err := each(ctx, c.RPC.Watch, request, func(s *adminpb.Snapshot) error { return visit(c.On.snapshotOf(s)) })
 	return c.ended(err)
 }
 

@@ -24,7 +24,7 @@ func TestNodeThatDoesNotAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	_, err = node.Picture(ctx)
+	_, err = node.Snapshot(ctx)
 	if failure := cli.Explain(err); failure.Code != cli.ExitUnreachable || !strings.Contains(failure.Error(), "timed out waiting for the node") || failure.Hint == "" {
 		t.Errorf("hung node: got %v, exit %d, hint %q; want a timeout with a hint and exit %d",
 			err, failure.Code, failure.Hint, cli.ExitUnreachable)

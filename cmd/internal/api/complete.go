@@ -14,7 +14,7 @@ import (
 )
 
 // CompletionSnapshot returns the node's state, or an empty one if the node does not answer in time.
-func CompletionSnapshot(ctx context.Context, a *cli.App) Picture {
+func CompletionSnapshot(ctx context.Context, a *cli.App) Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
 	defer cancel()
 	p, _ := Fetch(ctx, a) // empty after an error

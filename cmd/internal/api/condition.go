@@ -144,7 +144,7 @@ type outcome struct {
 }
 
 // evaluate evaluates the condition against a snapshot.
-func (c Condition) evaluate(p Picture) outcome {
+func (c Condition) evaluate(p Snapshot) outcome {
 	o := outcome{Condition: c.text, Who: []string{}}
 	switch c.subject {
 	case SubjectJoined:
@@ -176,7 +176,7 @@ func (c Condition) evaluate(p Picture) outcome {
 }
 
 // evaluateHealth evaluates ready and healthy. Any finding makes a node unhealthy, but only some make it unready.
-func (c Condition) evaluateHealth(p Picture, o *outcome) {
+func (c Condition) evaluateHealth(p Snapshot, o *outcome) {
 	var problems []string
 	for _, f := range p.Self.Status.Findings {
 		if f.Unready || c.subject == subjectHealthy {
@@ -187,7 +187,7 @@ func (c Condition) evaluateHealth(p Picture, o *outcome) {
 }
 
 // evaluatePeer evaluates peer:NAME=STATE.
-func (c Condition) evaluatePeer(p Picture, o *outcome) {
+func (c Condition) evaluatePeer(p Snapshot, o *outcome) {
 	peer, err := Resolve(p.Peers, c.peer)
 	if err != nil {
 		o.Seen = cli.Reason(err)
@@ -202,19 +202,19 @@ func (c Condition) evaluatePeer(p Picture, o *outcome) {
 
 // evaluateSignatures compares the divergence of each live peer with the bound. An active peer must
 // have a comparable signature; other peers count only if they have one.
-func (c Condition) evaluateSignatures(p Picture, o *outcome) {
+func (c Condition) evaluateSignatures(p Snapshot, o *outcome) {
 	largest := 0.0
 	compared := 0
 	incomparable := 0
 	for _, peer := range peersIn(p.Peers, StateAlive) {
 		switch {
-		case peer.Distance != nil && *peer.Distance < c.bound:
+		case peer.Divergence != nil && *peer.Divergence < c.bound:
 			compared++
-			largest = max(largest, *peer.Distance)
-		case peer.Distance != nil:
+			largest = max(largest, *peer.Divergence)
+		case peer.Divergence != nil:
 			compared++
-			largest = max(largest, *peer.Distance)
-			o.Who = append(o.Who, peer.Name+" at "+DistanceText(peer.Distance))
+			largest = max(largest, *peer.Divergence)
+			o.Who = append(o.Who, peer.Name+" at "+DivergenceText(peer.Divergence))
 		case peer.Active:
 			incomparable++
 			o.Who = append(o.Who, peer.Name+" has no comparable data signature")
@@ -232,7 +232,7 @@ func (c Condition) evaluateSignatures(p Picture, o *outcome) {
 }
 
 // evaluateCount evaluates SUBJECT OP N. If the condition is not met, it lists the peers that explain why.
-func (c Condition) evaluateCount(p Picture, o *outcome) {
+func (c Condition) evaluateCount(p Snapshot, o *outcome) {
 	counted, uncounted := c.split(p.Peers)
 	count := len(counted)
 	switch c.subject {

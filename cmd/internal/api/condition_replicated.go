@@ -8,7 +8,7 @@ import (
 )
 
 // evaluateReplicated evaluates replicated. The node decides whether it is met, so the rest only explains that verdict.
-func evaluateReplicated(p Picture, o *outcome) {
+func evaluateReplicated(p Snapshot, o *outcome) {
 	self := p.Self
 	coverage := coverageOf(p)
 	switch {
@@ -83,7 +83,7 @@ type syncCoverage struct {
 	unreachable []PeerView
 }
 
-func coverageOf(p Picture) syncCoverage {
+func coverageOf(p Snapshot) syncCoverage {
 	c := syncCoverage{inactive: map[string]int{}, clients: int(p.Self.Status.Clients), partial: p.Self.PartialView}
 	for _, peer := range p.Peers {
 		switch {

@@ -158,7 +158,7 @@ func TestReplicated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			o := condition.evaluate(PictureOf(c.snapshot))
+			o := condition.evaluate(SnapshotOf(c.snapshot))
 			if o.Met != c.met || o.Seen != c.seen || !slices.Equal(o.Who, c.who) {
 				t.Errorf("got met %v, seen %q, who %q; want %v, %q, %q", o.Met, o.Seen, o.Who, c.met, c.seen, c.who)
 			}

@@ -37,10 +37,10 @@ func TestParseConditionRefuses(t *testing.T) {
 	}
 }
 
-// Each case evaluates a condition against FakePicture or a variant of it. There, node-b is alive, node-c is dead, and
+// Each case evaluates a condition against FakeSnapshot or a variant of it. There, node-b is alive, node-c is dead, and
 // node-d is late and unreachable.
 func TestConditionsAgainstASnapshot(t *testing.T) {
-	p := PictureOf(clitest.FakePicture())
+	p := SnapshotOf(clitest.FakeSnapshot())
 	unjoined := p
 	unjoined.Self.Network = ""
 	converged := p
@@ -54,7 +54,7 @@ func TestConditionsAgainstASnapshot(t *testing.T) {
 	client.Self.Status.Clients = 1
 	for _, c := range []struct {
 		text     string
-		snapshot Picture
+		snapshot Snapshot
 		met      bool
 		seen     string
 		who      []string
@@ -99,7 +99,7 @@ func FuzzParseCondition(f *testing.F) {
 	for _, text := range []string{"joined", "replicated", "alive==4", "peer:a=dead", "peer:a=b=left", "late<0"} {
 		f.Add(text)
 	}
-	p := PictureOf(clitest.FakePicture())
+	p := SnapshotOf(clitest.FakeSnapshot())
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := ParseCondition(text)
 		if err != nil {

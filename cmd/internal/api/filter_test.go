@@ -8,10 +8,10 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
-// Each filter selects among the peers of FakePicture: node-b is alive, node-c is dead because it is silent, and node-d
+// Each filter selects among the peers of FakeSnapshot: node-b is alive, node-c is dead because it is silent, and node-d
 // is late and unreachable. A peer must match all filters.
 func TestFilter(t *testing.T) {
-	peers := PictureOf(clitest.FakePicture()).Peers
+	peers := SnapshotOf(clitest.FakeSnapshot()).Peers
 	peers[0].Serves, peers[1].Serves = []string{"a.B", "pkg.Search"}, []string{"pkg.Other"}
 	for text, want := range map[string][]string{
 		"serves:pkg.Search": {"node-b"},

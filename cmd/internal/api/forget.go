@@ -45,7 +45,7 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 // prefix. It includes the peers that only other members list, and absent members if none is listed.
 func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error) {
 	text = naming.FoldName(text)
-	p, err := c.Picture(ctx)
+	p, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}

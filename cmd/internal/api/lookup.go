@@ -31,10 +31,10 @@ func cannotLookUp(err error) bool {
 	return status.Code(err) == codes.Unimplemented || status.Code(err) == codes.FailedPrecondition
 }
 
-// PictureWith returns the node's state after it has looked up the peer with the given name, ID or
+// SnapshotWith returns the node's state after it has looked up the peer with the given name, ID or
 // ID prefix, which may have been outside its view. An inspected member cannot be made to look.
-func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) {
-	p, err := c.Picture(ctx)
+func (c *Client) SnapshotWith(ctx context.Context, peer string) (Snapshot, error) {
+	p, err := c.Snapshot(ctx)
 	if err != nil || peer == "" || c.On != nil {
 		return p, err
 	}
@@ -43,21 +43,21 @@ func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) 
 	}
 	incomplete, err := c.find(ctx, &adminpb.FindRequest{Peer: naming.FoldName(peer)})
 	if err != nil {
-		return Picture{}, err
+		return Snapshot{}, err
 	}
 	if incomplete != "" {
-		return Picture{}, &cli.Failure{
+		return Snapshot{}, &cli.Failure{
 			Why:  fmt.Errorf("no peer matches %q, but %s", peer, incomplete),
 			Hint: "try again, or run g2g peers --all to see which members do not answer", Code: cli.ExitNobody,
 		}
 	}
-	return c.Picture(ctx)
+	return c.Snapshot(ctx)
 }
 
-// PictureServing returns the node's state after it has looked up providers of a gRPC service, if
+// SnapshotServing returns the node's state after it has looked up providers of a gRPC service, if
 // its view is partial and holds none. An inspected member cannot be made to look.
-func (c *Client) PictureServing(ctx context.Context, service string) (Picture, error) {
-	p, err := c.Picture(ctx)
+func (c *Client) SnapshotServing(ctx context.Context, service string) (Snapshot, error) {
+	p, err := c.Snapshot(ctx)
 	if c.On != nil {
 		return p, err
 	}
@@ -67,10 +67,10 @@ func (c *Client) PictureServing(ctx context.Context, service string) (Picture, e
 	}
 	incomplete, err := c.find(ctx, &adminpb.FindRequest{Service: service})
 	if err != nil {
-		return Picture{}, err
+		return Snapshot{}, err
 	}
 
-	p, err = c.Picture(ctx)
+	p, err = c.Snapshot(ctx)
 	p.SearchGap = incomplete
 	return p, err
 }

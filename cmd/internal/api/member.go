@@ -109,7 +109,7 @@ func (m *Member) notFound(ctx context.Context, local *Client) error {
 		}
 	}
 
-	p, _ := local.Picture(ctx) // only for suggestions
+	p, _ := local.Snapshot(ctx) // only for suggestions
 	return NoSuchPeer(p.Peers, m.argument)
 }
 
@@ -118,7 +118,7 @@ func (c *Client) Probe(ctx context.Context) error {
 	if c.On == nil {
 		return ping(ctx, c.RPC)
 	}
-	_, err := c.Services(ctx) // the smallest reply
+	_, err := c.Seeds(ctx) // the smallest reply
 	return err
 }
 
@@ -139,7 +139,7 @@ func (m *Member) refusal(ctx context.Context, local *Client, memberSays string) 
 	}
 
 	f := m.failure(cli.ExitRefused, errors.New("the local node lacks the role "+InspectRole))
-	p, _ := local.Picture(ctx) // after an error, the hint only names another place
+	p, _ := local.Snapshot(ctx) // after an error, the hint only names another place
 	needsFounderKey := strings.Contains(rolesCommand, " --founder-key ")
 	purpose := "to let it read the state of every member, "
 	if p.Self.Status.StandingToken != "" { // the token has the roles
@@ -180,9 +180,9 @@ func (m *Member) Quote(text string) string {
 	return m.Name + " says: " + text
 }
 
-// pictureOf is [PictureOf] for a snapshot of the member. It labels everything that suggests a command.
-func (m *Member) pictureOf(s *adminpb.Snapshot) Picture {
-	p := PictureOf(s)
+// snapshotOf is [SnapshotOf] for a snapshot of the member. It labels everything that suggests a command.
+func (m *Member) snapshotOf(s *adminpb.Snapshot) Snapshot {
+	p := SnapshotOf(s)
 	if m == nil {
 		return p
 	}
@@ -206,7 +206,7 @@ func (m *Member) pictureOf(s *adminpb.Snapshot) Picture {
 
 // WarnIfUnsearched warns if p is that of an inspected member whose view is partial. The local node would search beyond its
 // view instead.
-func (p Picture) WarnIfUnsearched(a *cli.App) {
+func (p Snapshot) WarnIfUnsearched(a *cli.App) {
 	if p.On != nil && p.Self.PartialView {
 		a.Warn("%s knows only part of the network, and --on does not search the rest", p.On.Name)
 	}

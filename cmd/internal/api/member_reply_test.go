@@ -54,7 +54,7 @@ func decodeSnapshot(t *testing.T, s *adminpb.Snapshot) (*adminpb.Snapshot, error
 }
 
 func TestDecodeReplyKeepsAnHonestSnapshot(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.MayGrant = []string{"*"}
 	s.Self.Release = "v0.8.0+20270104120000.g1234567"
 	s.Self.Forwards = []*adminpb.ProxyRule{
@@ -68,7 +68,7 @@ func TestDecodeReplyKeepsAnHonestSnapshot(t *testing.T) {
 }
 
 func TestDecodeReplyDistrustsTheMember(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	s.Self.Pid = 1
 	s.Self.DiskError = "a\x1b[2Jb"
 	s.Self.Routes = []*adminpb.ProxyRule{{
@@ -76,7 +76,7 @@ func TestDecodeReplyDistrustsTheMember(t *testing.T) {
 		Checks: []*adminpb.PathCheck{{RolesCommand: "g2g roles set intruder admin"}},
 	}}
 
-	want := clitest.FakePicture()
+	want := clitest.FakeSnapshot()
 	want.Self.DiskError = `a\x1b[2Jb`
 	want.Self.Routes = []*adminpb.ProxyRule{{
 		Service: invalidValue, Denied: []string{invalidValue}, Allow: []string{invalidValue}, Checks: []*adminpb.PathCheck{{}},
@@ -91,7 +91,7 @@ func TestDecodeReplyDistrustsTheMember(t *testing.T) {
 		"an invalid tag":   func(s *adminpb.Snapshot) { s.Peers[0].Tags = map[string]string{"a": "\x1b"} },
 		"a huge list":      func(s *adminpb.Snapshot) { s.Self.Roles = make([]string, maxListLength+1) },
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		change(s)
 		if _, err := decodeSnapshot(t, s); err == nil {
 			t.Errorf("accepted a snapshot with %s", what)

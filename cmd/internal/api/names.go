@@ -135,7 +135,7 @@ func noSuchMember(known []AdmissionView, text string, list AdmissionList) error 
 // candidates returns a superset of the members that text could mean, and the list of admissions that it got from the
 // node. It adds the view and the revocation records, which name the members that this list may lack.
 func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (known []AdmissionView, list AdmissionList, err error) {
-	p, err := c.Picture(ctx)
+	p, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, list, err
 	}
@@ -197,7 +197,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 // Labeler returns a function that returns a member's name, or its short ID if the name is unknown or
 // another member has it too. For an ID outside the view, it asks the network, at most once.
 func (c *Client) Labeler(ctx context.Context) func(id string) string {
-	p, _ := c.Picture(ctx) // after an error, labels fall back on short IDs
+	p, _ := c.Snapshot(ctx) // after an error, labels fall back on short IDs
 	names := p.names()
 	asked := false
 	return func(id string) string {
@@ -220,7 +220,7 @@ func (c *Client) Labeler(ctx context.Context) func(id string) string {
 }
 
 // names returns the names of this node and its peers by ID.
-func (p Picture) names() map[string]string {
+func (p Snapshot) names() map[string]string {
 	names := map[string]string{p.Self.ID: p.Self.Name}
 	for _, peer := range p.Peers {
 		names[peer.ID] = peer.Name
@@ -231,7 +231,7 @@ func (p Picture) names() map[string]string {
 // CheckNameFree returns an error if another member has or had the name that this node is about to take. The name would
 // then be ambiguous, even after this node has changed it again. Without an answer from the node, it returns nil.
 func (c *Client) CheckNameFree(ctx context.Context, name string) error {
-	p, _ := c.Picture(ctx)
+	p, _ := c.Snapshot(ctx)
 	if p.Self.Network == "" || p.Self.Name == name {
 		return nil
 	}

@@ -50,18 +50,18 @@ func placeOf(p *adminpb.Place) PlaceView {
 }
 
 // Serving returns the query order of only the peers with the given service or seed address.
-func (p Picture) Serving(service string) []PlaceView {
+func (p Snapshot) Serving(service string) []PlaceView {
 	want, err := pki.ParseSelector(service)
 	if err != nil {
 		want.Service = service // a seed address
 	}
 	return p.Only(func(peer PeerView) bool {
-		return (slices.Contains(peer.Serves, want.Service) || slices.Contains(peer.Services, want.Service)) && pki.HasTags(peer.Tags, want.Tags)
+		return (slices.Contains(peer.Serves, want.Service) || slices.Contains(peer.Seeds, want.Service)) && pki.HasTags(peer.Tags, want.Tags)
 	})
 }
 
 // Only returns the query order of the peers for which keep is true, with their positions renumbered from 1.
-func (p Picture) Only(keep func(PeerView) bool) []PlaceView {
+func (p Snapshot) Only(keep func(PeerView) bool) []PlaceView {
 	chosen := map[string]bool{}
 	for _, peer := range p.Peers {
 		chosen[peer.ID] = keep(peer)
@@ -74,7 +74,7 @@ func (p Picture) Only(keep func(PeerView) bool) []PlaceView {
 }
 
 // ranks returns a function that gives the index of a place's group. The farthest group is 0.
-func (p Picture) ranks() func(PlaceView) int {
+func (p Snapshot) ranks() func(PlaceView) int {
 	rankByLetter := map[string]int{"": host.Unmeasured}
 	for i, g := range p.Groups {
 		rankByLetter[g.Letter] = i
@@ -83,7 +83,7 @@ func (p Picture) ranks() func(PlaceView) int {
 }
 
 // Nearest returns the places in the nearest-first order in which calls try peers.
-func (p Picture) Nearest(places []PlaceView) []PlaceView {
+func (p Snapshot) Nearest(places []PlaceView) []PlaceView {
 	near := host.NearestFirst(places, p.ranks())
 	for i := range near {
 		near[i].Position = i + 1

@@ -107,7 +107,7 @@ func (c *Client) Purge(ctx context.Context, origin string, founder *pki.Identity
 }
 
 func (c *Client) signPurge(ctx context.Context, origin string, founder *pki.Identity) ([]byte, error) {
-	p, err := c.Picture(ctx)
+	p, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -112,19 +112,19 @@ func (f ForwardView) Failure() (health.Check, bool) {
 }
 
 // ForMembers reports whether the forward listens on members:PORT. Its checks then list the failures first.
-func (f ForwardView) ForMembers() bool { return config.Passage{Address: f.Listen}.MemberPort() != "" }
+func (f ForwardView) ForMembers() bool { return config.Rule{Address: f.Listen}.MemberPort() != "" }
 
 // checkTime is longer than a node takes to test all of its rules.
 const checkTime = 90 * time.Second
 
 // CheckService has the node test the rules of a service, or all rules if service is empty. The routes
 // and forwards in the result are those that were tested.
-func (c *Client) CheckService(ctx context.Context, service string) (Picture, error) {
+func (c *Client) CheckService(ctx context.Context, service string) (Snapshot, error) {
 	s, err := within(ctx, checkTime, c.RPC.CheckService, &adminpb.FindRequest{Service: service})
 	if err != nil {
-		return Picture{}, err
+		return Snapshot{}, err
 	}
-	return PictureOf(s), nil
+	return SnapshotOf(s), nil
 }
 
 // routesOf converts the node's routes. A draining route also counts the calls to the backends that it has replaced,
@@ -148,13 +148,13 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 }
 
 // Explain converts the check of a connection to a service that no forward has made.
-func (p Picture) Explain(service string, check *adminpb.PathCheck) health.Check {
+func (p Snapshot) Explain(service string, check *adminpb.PathCheck) health.Check {
 	return health.ChecksIn(p.snapshot, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{check}})[0]
 }
 
 // ForwardsAmong returns the forwards in a result of [Client.CheckService], with advice that considers all forwards of
 // an earlier snapshot. The result itself lists only those that were tested.
-func (p Picture) ForwardsAmong(earlier Picture) []ForwardView {
+func (p Snapshot) ForwardsAmong(earlier Snapshot) []ForwardView {
 	s := proto.CloneOf(p.snapshot)
 	s.Self.Forwards = earlier.snapshot.GetSelf().GetForwards()
 	return forwardsOf(s, p.snapshot.GetSelf().GetForwards())
@@ -203,7 +203,7 @@ type ProviderView struct {
 func (p ProviderView) Condition() string { return conditionOf(p.Health, p.drain, p.mostlyErrors) }
 
 // addEvidence adds what the node's routes and its own calls show about a provider of a service.
-func (p Picture) addEvidence(service string, v *ProviderView) {
+func (p Snapshot) addEvidence(service string, v *ProviderView) {
 	v.mostlyErrors = v.Self && slices.Contains(p.GoServicesWithErrors(), service)
 	for _, r := range p.Self.Routes {
 		if v.Self && r.Service == service {
@@ -225,7 +225,7 @@ func (p ProviderView) Available() bool {
 }
 
 // lastError returns why a failing forward for a service cannot use a provider, or nil.
-func (p Picture) lastError(service, provider string) *health.Check {
+func (p Snapshot) lastError(service, provider string) *health.Check {
 	for _, f := range p.Self.Forwards {
 		if i := slices.IndexFunc(f.Checks, func(c health.Check) bool { return c.Provider == provider }); i >= 0 && f.isFor(service) {
 			return &f.Checks[i]
@@ -236,7 +236,7 @@ func (p Picture) lastError(service, provider string) *health.Check {
 
 // excludes reports whether the node has forwards for a service, and none of their allow lists matches the provider. If
 // the provider's roles are not known, any role:NAME entry counts as a match.
-func (p Picture) excludes(service string, provider ProviderView) bool {
+func (p Snapshot) excludes(service string, provider ProviderView) bool {
 	forwards := cli.Matching(p.Self.Forwards, func(f ForwardView) bool {
 		mayCall := f.Local || !provider.Self
 		proxies := provider.Protocol == config.ProtocolTCP && p.ProxiesByWildcard(f, service)
@@ -258,7 +258,7 @@ func (p Picture) excludes(service string, provider ProviderView) bool {
 
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
-func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
+func (p Snapshot) Catalog(peers []PeerView) (entries []ServiceEntry) {
 	byService := map[string][]ProviderView{}
 	// Roles and throttling are known only for the members in this node's view.
 	inView := map[string]PeerView{p.Self.ID: p.Self.asPeer}

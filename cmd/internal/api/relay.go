@@ -124,7 +124,7 @@ func dialFailureOf(f *adminpb.DialFailure) DialFailureView {
 
 // RelayedOnlyBy returns the names of the members that depend entirely on the nodes in ids: they are not in ids
 // themselves, but all of their relays are. It considers this node and its live peers.
-func (p Picture) RelayedOnlyBy(ids map[string]bool) (names []string) {
+func (p Snapshot) RelayedOnlyBy(ids map[string]bool) (names []string) {
 	check := func(id, name string, relays []RelayView) {
 		if !ids[id] && len(relays) > 0 && !slices.ContainsFunc(relays, func(r RelayView) bool { return !ids[r.ID] }) {
 			names = append(names, name)

@@ -45,7 +45,7 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 }
 
 // IsSelf reports whether text is the node's own name or full ID.
-func (p Picture) IsSelf(text string) bool {
+func (p Snapshot) IsSelf(text string) bool {
 	return naming.FoldName(text) == p.Self.Name || text == p.Self.ID
 }
 

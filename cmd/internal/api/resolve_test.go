@@ -52,7 +52,7 @@ func TestResolvePrefersTheLivePeer(t *testing.T) {
 		}
 		// A condition of g2g wait resolves the name in the same way.
 		alive, _ := ParseCondition("peer:web-1=alive")
-		if met := alive.evaluate(Picture{Peers: c.peers}).Met; met != (c.what == "one lives") {
+		if met := alive.evaluate(Snapshot{Peers: c.peers}).Met; met != (c.what == "one lives") {
 			t.Errorf("%s: peer:web-1=alive is %t", c.what, met)
 		}
 	}

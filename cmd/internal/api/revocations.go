@@ -96,14 +96,14 @@ func (c *Client) Evict(
 		return membershipChangeOf(reply), err
 	}
 
-	wanted := func(r pki.Ruling) bool {
+	wanted := func(r pki.Revocation) bool {
 		// The main record must evict the requested target, and exempt members only if that was requested.
 		isPeer := req.GetToken() == "" && r.Node.String() == req.GetPeer()
 		isToken := r.Token.String() == req.GetToken()
 		keptAsRequested := len(r.Kept) == 0 || req.GetKeepOthers()
 		return r.Out && (isPeer || isToken) && keptAsRequested
 	}
-	carried := func(r pki.Ruling, earlier RevocationView) bool {
+	carried := func(r pki.Revocation, earlier RevocationView) bool {
 		// With --keep-others, the evictions that the target had signed are signed again, so that they stay in effect.
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
 	}
@@ -127,13 +127,13 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 	defer cancel()
 
 	// The main record either reinstates the peer, or is an eviction that exempts some members.
-	wanted := func(r pki.Ruling) bool {
+	wanted := func(r pki.Revocation) bool {
 		if r.Out {
 			return len(r.Kept) > 0
 		}
 		return r.Node.String() == peer
 	}
-	carried := func(r pki.Ruling, _ RevocationView) bool { return r.Out || r.Node.String() == peer }
+	carried := func(r pki.Revocation, _ RevocationView) bool { return r.Out || r.Node.String() == peer }
 
 	reply, err := c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder != nil})
 	if err != nil || founder == nil || len(reply.GetPayload()) == 0 {
@@ -155,22 +155,22 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 // which carried is true, or evict an ID that was evicted before and has joined again.
 func (c *Client) sign(
 	ctx context.Context, founder *pki.Identity, reply *adminpb.EvictResponse,
-	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RevocationView) bool,
+	wanted func(pki.Revocation) bool, carried func(r pki.Revocation, earlier RevocationView) bool,
 ) (target []byte, more [][]byte, err error) {
 	network, err := pki.ParseNetworkID(reply.GetNetwork())
 	if err != nil {
 		return nil, nil, err
 	}
 
-	signIf := func(payload []byte, ok func(pki.Ruling) bool) ([]byte, error) {
-		r, err := pki.ParseRuling(payload)
+	signIf := func(payload []byte, ok func(pki.Revocation) bool) ([]byte, error) {
+		r, err := pki.ParseRevocation(payload)
 		if err != nil {
 			return nil, err
 		}
 		if !ok(r) {
 			return nil, errors.New("refusing to sign: the node's revocation record does not match the request")
 		}
-		e, err := founder.Seal(pki.DomainRuling, network, payload)
+		e, err := founder.Sign(pki.DomainRevocation, network, payload)
 		return e.AppendBinary(nil), err
 	}
 
@@ -180,7 +180,7 @@ func (c *Client) sign(
 	}
 
 	for _, payload := range reply.GetMorePayloads() {
-		signed, err := signIf(payload, func(r pki.Ruling) bool {
+		signed, err := signIf(payload, func(r pki.Revocation) bool {
 			replacesListed := slices.ContainsFunc(listed, func(v RevocationView) bool {
 				sameSubject := v.ID == r.Node.String() || v.TokenID == r.Token.String()
 				return v.Out && sameSubject && carried(r, v)

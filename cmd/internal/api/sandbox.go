@@ -38,11 +38,11 @@ func (h HiddenPath) ForwardAdvice() string {
 }
 
 // Hidden reports whether the node's systemd unit hides a file from the node.
-func (p Picture) Hidden(name string) (HiddenPath, bool) { return hiddenFrom(p.Self.Status.PID, name) }
+func (p Snapshot) Hidden(name string) (HiddenPath, bool) { return hiddenFrom(p.Self.Status.PID, name) }
 
 // HiddenSocket is like Hidden for the address of a rule, which need not be a Unix socket.
-func (p Picture) HiddenSocket(address string) (HiddenPath, bool) {
-	return p.Hidden(config.Passage{Address: address}.Socket())
+func (p Snapshot) HiddenSocket(address string) (HiddenPath, bool) {
+	return p.Hidden(config.Rule{Address: address}.Socket())
 }
 
 // HiddenBackend reports whether the route fails because the node's systemd unit hides the backend's socket.
@@ -50,7 +50,7 @@ func (r RouteView) HiddenBackend() (HiddenPath, bool) {
 	if r.Error == "" {
 		return HiddenPath{}, false
 	}
-	return hiddenFrom(r.pid, config.Passage{Address: r.Backend}.Socket())
+	return hiddenFrom(r.pid, config.Rule{Address: r.Backend}.Socket())
 }
 
 // hiddenFrom reports whether systemd hides a file from a process. It reads the mounts of the process instead of a unit
@@ -105,7 +105,7 @@ func hiddenBy(mounts, name string) HiddenPath {
 
 // explainHiddenBackend corrects the advice of the finding for a backend that is down, which is about the first such
 // route.
-func (p Picture) explainHiddenBackend() {
+func (p Snapshot) explainHiddenBackend() {
 	down := cli.Matching(p.Self.Routes, func(r RouteView) bool { return r.Down() && !r.Drain })
 	finding := slices.IndexFunc(p.Self.Status.Findings, func(f FindingView) bool { return f.Kind == health.Backend })
 	if len(down) == 0 || finding < 0 {

@@ -25,7 +25,7 @@ type ServiceStatsView struct {
 }
 
 // GoServicesWithErrors returns the node's services without a route whose recent calls mostly ended with an error.
-func (p Picture) GoServicesWithErrors() (names []string) {
+func (p Snapshot) GoServicesWithErrors() (names []string) {
 	for _, s := range p.Self.ServiceStats {
 		hasRoute := slices.ContainsFunc(p.Self.Routes, func(r RouteView) bool { return r.Service == s.Service })
 		if s.MostlyErrors && !hasRoute {

@@ -46,7 +46,7 @@ func endedDrains(c ChangeView) (services []string) {
 }
 
 func drains(c config.Config, service string) bool {
-	return slices.ContainsFunc(c.Routes, func(p config.Passage) bool { return p.Service == service && p.Drain })
+	return slices.ContainsFunc(c.Routes, func(p config.Rule) bool { return p.Service == service && p.Drain })
 }
 
 // Warn prints what was undone, with the commands that restore it.

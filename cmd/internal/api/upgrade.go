@@ -26,7 +26,7 @@ func CheckUpgrade(ctx context.Context, dir string) error {
 	}
 	defer node.Close()
 
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (w *Waiter) watch(ctx context.Context, dir string, progress *cli.Progress) 
 
 	isReplicated := func(c Condition) bool { return c.text == subjectReplicated }
 	request := &adminpb.WatchRequest{RecheckData: slices.ContainsFunc(w.Conditions, isReplicated)}
-	return node.watch(ctx, request, func(snapshot Picture) error {
+	return node.watch(ctx, request, func(snapshot Snapshot) error {
 		if w.evaluate(snapshot) {
 			return ErrMet
 		}
@@ -102,7 +102,7 @@ func (w *Waiter) watch(ctx context.Context, dir string, progress *cli.Progress) 
 }
 
 // evaluate evaluates every condition against a snapshot, and reports whether the wait is over.
-func (w *Waiter) evaluate(p Picture) bool {
+func (w *Waiter) evaluate(p Snapshot) bool {
 	w.outcomes = w.outcomes[:0]
 	for _, c := range w.Conditions {
 		w.outcomes = append(w.outcomes, c.evaluate(p))

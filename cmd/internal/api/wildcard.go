@@ -14,18 +14,18 @@ func IsWildcard(service string) bool { return service == "*" || strings.HasPrefi
 
 // wildcardCovers reports whether the forward w is a rule for all services that reaches the named TCP service. It does
 // not if a host name cannot express the name, or if one of the forwards is a rule for the service at the same address.
-func wildcardCovers(w config.Passage, name string, forwards []config.Passage) bool {
+func wildcardCovers(w config.Rule, name string, forwards []config.Rule) bool {
 	if !IsWildcard(w.Service) || IsWildcard(name) {
 		return false
 	}
 	// The name fits in a host name if a proxy could have a rule for it.
-	named := config.Passage{Service: name, Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow()}
+	named := config.Rule{Service: name, Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow()}
 	_, err := config.Forward.Check(named)
-	return err == nil && !slices.ContainsFunc(forwards, func(p config.Passage) bool { return p.Name() == name && p.Address == w.Address })
+	return err == nil && !slices.ContainsFunc(forwards, func(p config.Rule) bool { return p.Name() == name && p.Address == w.Address })
 }
 
 // A takeover is a service whose own rule on an HTTP proxy's port is gone, so that the rule for all services applies.
-type takeover struct{ named, wildcard config.Passage }
+type takeover struct{ named, wildcard config.Rule }
 
 func takeovers(before, after config.Config) (found []takeover) {
 	for _, old := range before.Forwards {
@@ -63,7 +63,7 @@ func WarnOfWildcards(a *cli.App, before, after config.Config) {
 // wildcardKeeping returns the description of a rule for all services through which a member can still provide the TCP
 // service of an old forward, or "". The argument rule is the description of that forward.
 func (h roleHolders) wildcardKeeping(rule, id string, before, after config.Config) string {
-	i := slices.IndexFunc(before.Forwards, func(p config.Passage) bool {
+	i := slices.IndexFunc(before.Forwards, func(p config.Rule) bool {
 		tunnels := p.TCP() || p.Protocol == config.ProtocolHTTPProxy
 		return tunnels && describeRule(config.Forward, p) == rule
 	})
@@ -81,10 +81,10 @@ func (h roleHolders) wildcardKeeping(rule, id string, before, after config.Confi
 }
 
 // ProxiesByWildcard reports whether f is a rule for all services that reaches the named TCP service.
-func (p Picture) ProxiesByWildcard(f ForwardView, name string) bool {
+func (p Snapshot) ProxiesByWildcard(f ForwardView, name string) bool {
 	if !IsWildcard(f.Service) {
 		return false
 	}
-	rule := func(f ForwardView) config.Passage { return config.Passage{Service: f.Service, Address: f.Listen} }
+	rule := func(f ForwardView) config.Rule { return config.Rule{Service: f.Service, Address: f.Listen} }
 	return wildcardCovers(rule(f), name, cli.Map(p.Self.Forwards, rule))
 }

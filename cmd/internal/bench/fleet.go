@@ -248,7 +248,7 @@ func (v *nodeProcess) awaitPeers(ctx context.Context, others int) (at time.Time,
 	}
 	defer node.Close()
 	for {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		switch {
 		// A running node may time out while many are starting, so that error alone is retried.
 		case err != nil && (v.ended() || ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable):

@@ -37,7 +37,7 @@ func SettingList(keys []string) string {
 	for i, key := range keys {
 		names[i] = SettingName(key)
 		if slices.ContainsFunc(config.Keys(), func(k config.Key) bool {
-			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Passages)
+			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Rules)
 		}) {
 			names[i] = "[[" + key + "]]"
 		}

@@ -18,9 +18,9 @@ const FakeRelease = "v100.0.0"
 // FakeID returns the ID of the nth node in the fixtures.
 func FakeID(n byte) string { return pki.ID{n}.String() }
 
-// FakePicture returns node-a's snapshot of a network of four. Its peers are, in this order, node-b (alive), node-c
+// FakeSnapshot returns node-a's snapshot of a network of four. Its peers are, in this order, node-b (alive), node-c
 // (dead) and node-d (late and unreachable). The IDs of node-a to node-d are FakeID(1) to FakeID(4).
-func FakePicture() *adminpb.Snapshot {
+func FakeSnapshot() *adminpb.Snapshot {
 	peer := func(n byte, name, state, reason string, ageMS int64) *adminpb.Peer {
 		return &adminpb.Peer{
 			Id: FakeID(n), Name: name, Mode: "server", State: state, Reason: reason, AgeMs: ageMS, LimitMs: 10_000,
@@ -69,9 +69,9 @@ func FakeNomination() *adminpb.Nomination {
 	}
 }
 
-// FakeServices returns four seed addresses: a.example:1 from the configuration, b.example:1 and c.example:1 that were
+// FakeSeeds returns four seed addresses: a.example:1 from the configuration, b.example:1 and c.example:1 that were
 // added at run time, and d.example:1 from peers. The second leads to the node itself, and dialing the third has failed.
-func FakeServices() []*adminpb.Service {
+func FakeSeeds() []*adminpb.Service {
 	return []*adminpb.Service{
 		{Address: "a.example:1", Origin: "config", LastVisitMs: 1_700_000_000_000, LastId: FakeID(2), LastName: "node-b", Visits: 3, ToldBy: []string{"node-b", "node-c"}},
 		{Address: "b.example:1", Origin: "added", LastVisitMs: 1_700_000_000_000, LastId: FakeID(1), Self: true, Visits: 1},

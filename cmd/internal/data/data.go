@@ -161,7 +161,7 @@ no other copy or the node cannot tell.`,
 
 // addReplication adds the rates and the progress of a running node's replication to stat, and returns their rows.
 func addReplication(ctx context.Context, a *cli.App, node nodeData, stat *dataView) []cli.Field {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		a.Warn("cannot show the progress of replication: %v", err)
 		return nil

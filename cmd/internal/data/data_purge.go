@@ -156,7 +156,7 @@ func purge(
 	} else {
 		a.Warn(`this node has none of %s; see "g2g data origins"`, what)
 	}
-	if p, err := node.Picture(ctx); err == nil && p.Self.Status.Isolated {
+	if p, err := node.Snapshot(ctx); err == nil && p.Self.Status.Isolated {
 		a.Warn("this node is not connected to any peer, so the purge spreads only once it is")
 	}
 

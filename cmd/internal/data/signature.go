@@ -62,7 +62,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		id := "" // the empty ID selects this node
 		if len(args) == 1 {
-			p, err := node.PictureWith(ctx, args[0])
+			p, err := node.SnapshotWith(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -99,7 +99,7 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 		cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
 		cli.Field{Label: "mean", Value: mean},
 		cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))},
-		cli.Field{Label: "divergence", Value: api.DistanceText(s.Distance)})
+		cli.Field{Label: "divergence", Value: api.DivergenceText(s.Divergence)})
 }
 
 // firstNumbers formats the first few numbers.

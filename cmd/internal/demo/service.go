@@ -43,10 +43,10 @@ func (d *demo) configOf(node *demoNode) config.Config {
 	c := demoConfig(node.name)
 	c.Tags = []string{"region=" + fmt.Sprint(d.net.region(node.index)+1)}
 	if node.forwards {
-		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0", Allow: config.Allow("role:" + providerRole)}}
+		c.Forwards = []config.Rule{{Service: demoService, Address: "127.0.0.1:0", Allow: config.Allow("role:" + providerRole)}}
 	}
 	if node.backend != nil {
-		c.Routes = []config.Passage{{Service: demoService, Address: node.backend.address, Allow: config.Allow("role:" + callerRole)}}
+		c.Routes = []config.Rule{{Service: demoService, Address: node.backend.address, Allow: config.Allow("role:" + callerRole)}}
 	}
 	return c
 }
@@ -163,7 +163,7 @@ func (d *demo) dialForward(ctx context.Context) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	defer node.Close()
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func levelOf(kind health.Kind, severity string) string {
 }
 
 // diagnosis reports the findings of the running node.
-func (d *doctor) diagnosis(p api.Picture) {
+func (d *doctor) diagnosis(p api.Snapshot) {
 	for _, f := range p.Self.Status.Findings {
 		if f.Kind == health.NoAllowList && d.reportedKind(f.Kind) {
 			continue // the check of the file has named each rule

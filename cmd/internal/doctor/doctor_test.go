@@ -76,10 +76,10 @@ func TestDoctorChecksCertificateAndClock(t *testing.T) {
 		// time.
 		"warning clock the certificate of node-b is dated 16m38s in the future": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
 	} {
-		s := clitest.FakePicture()
+		s := clitest.FakeSnapshot()
 		change(s)
 		d := &doctor{a: &cli.App{}}
-		d.certificate(api.PictureOf(s))
+		d.certificate(api.SnapshotOf(s))
 		var found strings.Builder
 		for _, f := range d.found {
 			fmt.Fprintf(&found, "%s %s %s\n", f.Level, f.Check, f.What)
@@ -108,12 +108,12 @@ func TestDoctorChecksTheDisk(t *testing.T) {
 
 // Doctor warns of live peers that share a name, and does not count dead ones.
 func TestDoctorFindsDuplicatePeerNames(t *testing.T) {
-	s := clitest.FakePicture()
+	s := clitest.FakeSnapshot()
 	for _, p := range s.Peers {
 		p.Name = "twin"
 	}
 	d := &doctor{a: &cli.App{}}
-	d.names(api.PictureOf(s))
+	d.names(api.SnapshotOf(s))
 	if len(d.found) != 1 || d.found[0].What != "2 peers share the name twin" { // of the fixture's three peers, one is dead
 		t.Errorf("got %+v, want one finding that 2 peers share the name", d.found)
 	}

@@ -13,7 +13,7 @@ import (
 // checkMember implements g2g doctor --on. It must run only the checks that read the member's replies, because any other
 // would examine this machine.
 func checkMember(ctx context.Context, a *cli.App, node *api.Client, format string) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func checkMember(ctx context.Context, a *cli.App, node *api.Client, format strin
 	if member {
 		d.relays(s)
 		d.peerStates(p)
-		d.services(ctx, node)
+		d.seeds(ctx, node)
 		d.recordedRules(p)
 	}
 	d.events(ctx, node, member)
@@ -52,7 +52,7 @@ func checkMember(ctx context.Context, a *cli.App, node *api.Client, format strin
 
 // recordedRules reports the routes and forwards whose last check or call has failed. The node's findings describe only the
 // first of each, and no idle forward.
-func (d *doctor) recordedRules(p api.Picture) {
+func (d *doctor) recordedRules(p api.Snapshot) {
 	explained := d.reportedKind(health.Backend)
 	for _, r := range p.Self.Routes {
 		switch {

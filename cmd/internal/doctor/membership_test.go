@@ -47,7 +47,7 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := clitest.FakePicture()
+			s := clitest.FakeSnapshot()
 			s.Self.Mode = api.ModeClient // keeps doctor from dialing the fixture's ports
 			s.Self.Isolated = true
 			s.Self.Forwards = []*adminpb.ProxyRule{{Service: "a.B"}}
@@ -56,7 +56,7 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 			// in its event log and a forward without a provider.
 			fake := clitest.ServeFake(t, &clitest.FakeNode{
 				Shows:    []*adminpb.Snapshot{s},
-				Shared:   clitest.FakeServices(),
+				Shared:   clitest.FakeSeeds(),
 				Trips:    []*adminpb.PingResponse{{Error: "refused", NotMember: true}},
 				EventLog: []*adminpb.Event{{Kind: "evicted", Severity: "error", Name: "node-b", Detail: "refusal detail"}},
 			})

@@ -37,7 +37,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 
 	snapshotCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	p, err := node.Picture(snapshotCtx)
+	p, err := node.Snapshot(snapshotCtx)
 	if errors.Is(err, api.ErrUnsupported) {
 		d.problem("node", cli.Explain(err).Hint, "%s", cli.Reason(err))
 		return
@@ -78,7 +78,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	if member {
 		d.relays(p.Self.Status)
 		d.peers(ctx, node, p)
-		d.services(ctx, node)
+		d.seeds(ctx, node)
 	} else {
 		// Connectivity checks would fail and wrongly blame the network.
 		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
@@ -93,7 +93,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 }
 
 // wrongAddresses warns of each advertised address that does not lead to the node.
-func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Picture) {
+func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Snapshot) {
 	wrong := node.WrongAddresses(ctx, p.Self.Status)
 	if wrong == nil {
 		wrong = refusedLocally(ctx, p.Self.Status.Advertised)
@@ -104,7 +104,7 @@ func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Pic
 }
 
 // running reports the node's uptime, and checks the mode of its admin socket and its version.
-func (d *doctor) running(ctx context.Context, node *api.Client, p api.Picture) {
+func (d *doctor) running(ctx context.Context, node *api.Client, p api.Snapshot) {
 	s := p.Self.Status
 	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	socket := host.AdminSocket(d.dir)
@@ -191,9 +191,9 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		check("gossip.advertise", !advertised, "includes %s, but the node is not advertising that address", address)
 	}
 
-	services, err := node.Services(ctx)
+	services, err := node.Seeds(ctx)
 	for _, address := range want.Seeds {
-		seed, ok := api.ServiceAt(services, address)
+		seed, ok := api.SeedAt(services, address)
 		check("seeds", err == nil && (!ok || seed.Origin == api.OriginPeers),
 			"includes %s, but the node has not loaded that seed address", address)
 	}
@@ -219,8 +219,8 @@ func boundAs(configured, bound string) bool {
 }
 
 // certificate checks the node's certificate, and checks its peers' certificates for clock skew.
-func (d *doctor) certificate(p api.Picture) {
-	cert := p.Self.Leaf
+func (d *doctor) certificate(p api.Snapshot) {
+	cert := p.Self.Certificate
 	switch {
 	case cert.NotAfter == nil || cert.NotBefore == nil:
 		d.problem("leaf", "check the node's log", "the node has no certificate")
@@ -242,7 +242,7 @@ func (d *doctor) certificate(p api.Picture) {
 }
 
 // membership reports when a membership expires, unless the diagnosis has warned about it.
-func (d *doctor) membership(p api.Picture) {
+func (d *doctor) membership(p api.Snapshot) {
 	if s := p.Self.Status; s.MemberUntil != nil && !d.reported("membership") {
 		d.ok("membership", "valid until %s, granted by standing token %s", cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
 	}

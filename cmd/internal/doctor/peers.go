@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	maxPinged      = 16               // peers that doctor pings concurrently
-	pingTimeout    = 3 * time.Second  // for a ping
-	resolveTimeout = 3 * time.Second  // for a DNS lookup
-	eventsSince    = time.Hour        // how far back events are reported
-	backdate       = pki.LeafBackdate // how far a certificate is backdated
+	maxPinged      = 16                      // peers that doctor pings concurrently
+	pingTimeout    = 3 * time.Second         // for a ping
+	resolveTimeout = 3 * time.Second         // for a DNS lookup
+	eventsSince    = time.Hour               // how far back events are reported
+	backdate       = pki.CertificateBackdate // how far a certificate is backdated
 )
 
 // addresses checks the addresses that the node advertises.
@@ -145,7 +145,7 @@ func refusedLocally(ctx context.Context, advertised []string) (found []string) {
 
 // viewSize warns if view.size was raised, presumably to track every member, but the view is still partial. A node
 // learns of members from its neighbors' views, so its own setting is not enough.
-func (d *doctor) viewSize(running api.ConfigView, p api.Picture) {
+func (d *doctor) viewSize(running api.ConfigView, p api.Snapshot) {
 	setting, _ := running.Setting("view.size")
 	size, err := strconv.Atoi(setting.Value)
 	if err != nil {
@@ -159,7 +159,7 @@ func (d *doctor) viewSize(running api.ConfigView, p api.Picture) {
 }
 
 // peers checks whether this node can reach its peers.
-func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
+func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Snapshot) {
 	alive := d.peerStates(p)
 	responsive := d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
 	if p.Self.Status.Mode != api.ModeClient {
@@ -169,7 +169,7 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 
 // peerStates warns of the servers that the node does not see as alive and reachable, and of shared names. It returns the
 // servers that are alive.
-func (d *doctor) peerStates(p api.Picture) []api.PeerView {
+func (d *doctor) peerStates(p api.Snapshot) []api.PeerView {
 	servers := cli.Matching(p.Peers, func(peer api.PeerView) bool {
 		return peer.Mode != api.ModeClient && peer.State != api.StateLeft && peer.State != api.StateEvicted
 	})
@@ -219,7 +219,7 @@ func adviceFor(code reason.Code, failure, fallback string) string {
 // responded to a ping, which also bounds the number of requests.
 func dimensionSuspects(alive []api.PeerView, responsive map[string]bool) []api.PeerView {
 	return cli.Matching(alive, func(peer api.PeerView) bool {
-		sameDimension := peer.Distance != nil || peer.DataSync == api.SyncSame
+		sameDimension := peer.Divergence != nil || peer.DataSync == api.SyncSame
 		current := peer.Active || responsive[peer.ID]
 		return current && !sameDimension
 	})
@@ -260,7 +260,7 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, peers []api.P
 }
 
 // names warns of live peers that share a name, because commands reject it as ambiguous.
-func (d *doctor) names(p api.Picture) {
+func (d *doctor) names(p api.Snapshot) {
 	counts := map[string]int{}
 	for _, peer := range p.Peers {
 		if peer.State == api.StateAlive || peer.State == api.StateLate {
@@ -322,13 +322,13 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 }
 
 // clocks compares the issue times of the peers' certificates with the local clock.
-func (d *doctor) clocks(p api.Picture) {
+func (d *doctor) clocks(p api.Snapshot) {
 	for _, peer := range p.Peers {
-		if peer.Leaf.NotBefore == nil {
+		if peer.Certificate.NotBefore == nil {
 			continue
 		}
 		// A certificate is backdated, so its issue time is NotBefore plus backdate.
-		if ahead := peer.Leaf.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
+		if ahead := peer.Certificate.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
 			d.warn("clock", clockHint,
 				"the certificate of %s is dated %s in the future: either that peer's clock or the local clock is wrong",
 				peer.Name, cli.Span(ahead))
@@ -336,9 +336,9 @@ func (d *doctor) clocks(p api.Picture) {
 	}
 }
 
-// services warns of seed addresses whose latest dial failed.
-func (d *doctor) services(ctx context.Context, node *api.Client) {
-	services, err := node.Services(ctx)
+// seeds warns of seed addresses whose latest dial failed.
+func (d *doctor) seeds(ctx context.Context, node *api.Client) {
+	services, err := node.Seeds(ctx)
 	if err != nil {
 		d.failedCall("services", err)
 	}

@@ -12,7 +12,7 @@ import (
 func TestDimensionSuspects(t *testing.T) {
 	alive := []api.PeerView{
 		{ID: "active", Active: true},
-		{ID: "active and comparable", Active: true, Distance: new(0.5)},
+		{ID: "active and comparable", Active: true, Divergence: new(0.5)},
 		{ID: "active and the same", Active: true, DataSync: api.SyncSame},
 		{ID: "inactive and responsive"},
 		{ID: "inactive and silent"},
@@ -31,7 +31,7 @@ func TestWarnsOfRaisedViewThatIsPartial(t *testing.T) {
 		want    int
 	}{{"256", true, 0}, {"3500", false, 0}, {"3500", true, 1}, {"", true, 0}} {
 		var d doctor
-		var p api.Picture
+		var p api.Snapshot
 		p.Self.PartialView = c.partial
 		d.viewSize(api.ConfigView{Settings: []api.SettingView{{Key: "view.size", Value: c.size}}}, p)
 		if len(d.found) != c.want {

@@ -14,7 +14,7 @@ import (
 
 // proxy checks the node's routes and forwards. It asks the node to test them. If that node cannot, as when it is
 // evicted, doctor itself connects to the backends and counts the providers.
-func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
+func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Snapshot) {
 	// The node's finding explains only the first backend that is down, and the others may need another fix.
 	var explained string
 	down := cli.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Down() && !r.Drain })
@@ -89,7 +89,7 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained s
 // connectOnce opens and closes a connection to host:port or unix:PATH.
 func connectOnce(ctx context.Context, address string) error {
 	network := "tcp"
-	if socket := (config.Passage{Address: address}).Socket(); socket != "" {
+	if socket := (config.Rule{Address: address}).Socket(); socket != "" {
 		network = "unix"
 		address = socket
 	}
@@ -103,7 +103,7 @@ func connectOnce(ctx context.Context, address string) error {
 
 // forwards reports whether each forward has a usable provider. It uses the result of the test by the node if there
 // is one, and otherwise counts the providers in p.
-func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Picture) {
+func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Snapshot) {
 	for i, f := range p.Self.Forwards {
 		if _, failed := f.Failure(); api.IsWildcard(f.Service) && !failed {
 			d.ok("forward", "the HTTP proxy for %s listens on %s; g2g why SERVICE tests one service", f.Service, f.Listen)
@@ -116,7 +116,7 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Picture) 
 
 		// The providers may be outside the node's view, so ask the node to search for them.
 		if p.Self.PartialView && len(p.Serving(f.Service)) == 0 {
-			if found, err := node.PictureServing(ctx, f.Service); err == nil {
+			if found, err := node.SnapshotServing(ctx, f.Service); err == nil {
 				p = found
 			}
 		}

@@ -11,7 +11,7 @@ import (
 
 // sandbox reports the forwards and handlers that the node's systemd unit breaks. The other checks pass them, because a
 // forward can listen in a private /tmp, and doctor itself can see a program that the node cannot.
-func (d *doctor) sandbox(c config.Config, p api.Picture) {
+func (d *doctor) sandbox(c config.Config, p api.Snapshot) {
 	for _, f := range p.Self.Forwards {
 		if hidden, ok := p.HiddenSocket(f.Listen); ok {
 			d.problem("forward", hidden.ForwardAdvice(), "other programs cannot see the socket of the forward for %s: %s", f.Service, hidden)
@@ -32,7 +32,7 @@ func (d *doctor) sandbox(c config.Config, p api.Picture) {
 }
 
 // hiddenProgram reports whether the node's systemd unit hides a handler's program, or the script that it interprets.
-func hiddenProgram(h config.Handler, p api.Picture) (api.HiddenPath, bool) {
+func hiddenProgram(h config.Handler, p api.Snapshot) (api.HiddenPath, bool) {
 	for _, arg := range h.Run {
 		info, err := os.Stat(arg)
 		isFile := err == nil && info.Mode().IsRegular()

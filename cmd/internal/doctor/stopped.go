@@ -139,7 +139,7 @@ func (d *doctor) checkFree(setting, address string) {
 		return
 	}
 	hint := fmt.Sprintf("set %s to a different address; see g2g help config", setting)
-	switch forMembers := (config.Passage{Address: address}).MemberPort() != ""; {
+	switch forMembers := (config.Rule{Address: address}).MemberPort() != ""; {
 	case host.AddressInUse(err) && forMembers:
 		hint = "change the server's address and restart it, before you start the node"
 	case host.AddressInUse(err):

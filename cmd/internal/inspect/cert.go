@@ -93,7 +93,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 }
 
 // pickCert returns the certificate of the node that args names, or else this node's own.
-func pickCert(p api.Picture, args []string) (api.ChainView, error) {
+func pickCert(p api.Snapshot, args []string) (api.ChainView, error) {
 	certs := api.CertsOf(p)
 	if len(args) == 0 {
 		return certs[0], nil
@@ -110,7 +110,7 @@ func pickCert(p api.Picture, args []string) (api.ChainView, error) {
 const standingMark = "7374616e64696e"
 
 // ChainFields returns the table of g2g cert show.
-func ChainFields(c api.ChainView, p api.Picture) []cli.Field {
+func ChainFields(c api.ChainView, p api.Snapshot) []cli.Field {
 	fields := []cli.Field{
 		{Label: "name", Value: c.Name},
 		{Label: "id", Value: c.ID},

@@ -48,7 +48,7 @@ period. To renew the membership, give the node a newer token.`,
 		if err != nil {
 			return err
 		}
-		if p.Self.Leaf.NotAfter == nil {
+		if p.Self.Certificate.NotAfter == nil {
 			return &cli.Failure{
 				Why:  errors.New("this node has no certificate because it has not joined a network"),
 				Hint: "join a network with g2g join",

@@ -70,7 +70,7 @@ node from the network with "g2g evict".`,
 
 // hasPeers reports whether the node knows of server-mode members that may be running.
 func hasPeers(ctx context.Context, node *api.Client) (bool, error) {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	live := api.InState(p.Peers, api.StateAlive) + api.InState(p.Peers, api.StateLate)
 	return live > 0 || p.Self.Status.Isolated || p.Self.Status.Evicted != "", err
 }

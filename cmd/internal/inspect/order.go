@@ -180,7 +180,7 @@ var orderListing = cli.Listing[api.PlaceView]{
 // completeService completes the services and seed addresses of the peers.
 func completeService(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		named := func(p api.PeerView) []string { return slices.Concat(p.Serves, p.Services) }
+		named := func(p api.PeerView) []string { return slices.Concat(p.Serves, p.Seeds) }
 		return api.ServicesOfPeers(c.Context(), a, named), cobra.ShellCompDirectiveNoFileComp
 	}
 }

@@ -205,7 +205,7 @@ func alwaysShowing(l cli.Listing[api.PeerView], keys ...string) cli.Listing[api.
 const releaseTitle = "RELEASE"
 
 // write prints peers in format f. A table shows their releases if one differs from that of the node in p.
-func (c peerChoice) write(w io.Writer, f string, p api.Picture, peers []api.PeerView) error {
+func (c peerChoice) write(w io.Writer, f string, p api.Snapshot, peers []api.PeerView) error {
 	listing := c.listing
 	differs := func(peer api.PeerView) bool { return peer.Release != p.OwnRelease() }
 	if slices.ContainsFunc(peers, differs) {
@@ -222,7 +222,7 @@ func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 }
 
 // printPeers prints the chosen peers of p in format f. It fails if there are none and choice.mustMatch is set.
-func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
+func printPeers(a *cli.App, p api.Snapshot, f string, choice peerChoice) error {
 	peers := choice.of(p.Peers)
 	if err := choice.write(a.Out, f, p, peers); err != nil {
 		return err
@@ -260,7 +260,7 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 		comparedAs = cli.AsWide // a terminal may fit more columns than a table that is written to a buffer
 	}
 
-	printSnapshot := func(p api.Picture) error {
+	printSnapshot := func(p api.Snapshot) error {
 		peers := choice.of(p.Peers)
 		switch format {
 		case cli.AsJSON:
@@ -296,7 +296,7 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 func withoutMeasurements(p api.PeerView) api.PeerView {
 	p.AgeMS = 0
 	p.Position = 0
-	p.Distance = nil
+	p.Divergence = nil
 	p.LatencyMS = nil
 	p.P99MS = nil
 	return p
@@ -323,7 +323,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: releaseTitle, Wide: true, Cell: func(p api.PeerView) string { return p.Release }},
 		{Title: "AGE", Spare: 5, Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
 		{Title: "DATA-SYNC", Wide: true, Cell: func(p api.PeerView) string { return p.DataSync }},
-		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
+		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DivergenceText(p.Divergence) }},
 		{Title: "GROUP", Spare: 3, Cell: func(p api.PeerView) string { return p.Group }},
 		{Title: "POS", Wide: true, Cell: func(p api.PeerView) string { return countText(p.Position) }},
 		{Title: "LATENCY", Spare: 2, Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
@@ -332,7 +332,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "VIA-REASON", Optional: true, Wide: true, Cell: func(p api.PeerView) string { return p.ViaReason }},
 		{Title: "ADDRESSES", List: true, Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
 		{Title: "MEMBER-ADDRESS", Wide: true, Cell: func(p api.PeerView) string { return p.MemberAddress }},
-		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
+		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Seeds) }},
 		{Title: "TAGS", List: true, Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
 		{Title: "DEPTH", Wide: true, Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
 		{Title: "ID", Wide: true, Need: hasNamesakes, Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},

@@ -22,11 +22,11 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		}
 	}
 
-	var p api.Picture
+	var p api.Snapshot
 	var members api.MembersView
 	var rolesUnknown []string
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		p, err = node.Picture(ctx)
+		p, err = node.Snapshot(ctx)
 		if err == nil {
 			members, err = node.Members(ctx, req)
 		}
@@ -61,7 +61,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 // addRoles sets the roles of the peers, and returns the names of those whose roles remain unknown. The snapshot p
 // has the roles of the peers in the node's view. For any other peer, addRoles asks the network for its admissions,
 // because members do not report admission chains with their state.
-func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.PeerView) (unknown []string, err error) {
+func addRoles(ctx context.Context, node *api.Client, p api.Snapshot, peers []api.PeerView) (unknown []string, err error) {
 	var list api.AdmissionList
 	roles := map[string][]string{p.Self.ID: p.Self.Status.Roles}
 	for _, peer := range p.Peers {

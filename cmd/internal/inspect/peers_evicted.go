@@ -15,10 +15,10 @@ import (
 // date.
 func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	var list api.RevocationList
-	var p api.Picture
+	var p api.Snapshot
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {
 		if list, err = node.VerifiedRevocations(ctx); err == nil {
-			p, err = node.Picture(ctx)
+			p, err = node.Snapshot(ctx)
 		}
 		return err
 	})

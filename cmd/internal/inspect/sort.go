@@ -25,7 +25,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"age":            func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
 	"sequence":       func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
 	"data_sync":      func(a, b api.PeerView) int { return cmp.Compare(a.DataSync, b.DataSync) },
-	"divergence":     func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
+	"divergence":     func(a, b api.PeerView) int { return compareKnown(a.Divergence, b.Divergence) },
 	"epoch":          func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
 	"group":          func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
 	"position":       func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0 (not in the order) wraps around and sorts last
@@ -39,7 +39,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"member_address": compareMemberAddresses,
 	"release":        compareReleases,
 	"roles":          func(a, b api.PeerView) int { return slices.Compare(a.Roles, b.Roles) },
-	"seeds":          func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
+	"seeds":          func(a, b api.PeerView) int { return slices.Compare(a.Seeds, b.Seeds) },
 	"tags":           func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
 	"via":            func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },
 	"via_reason":     func(a, b api.PeerView) int { return cmp.Compare(a.ViaReason, b.ViaReason) },

@@ -31,7 +31,7 @@ func TestSort(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		if got := names(choice.of(api.PictureOf(clitest.FakePicture()).Peers)); !slices.Equal(got, want) {
+		if got := names(choice.of(api.SnapshotOf(clitest.FakeSnapshot()).Peers)); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}

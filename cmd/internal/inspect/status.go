@@ -33,7 +33,7 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 	f := cli.Output(c)
 	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 }
 
 // healthFields lists the node's findings and further warnings, one per row.
-func healthFields(p api.Picture, warnings ...string) []cli.Field {
+func healthFields(p api.Snapshot, warnings ...string) []cli.Field {
 	s := p.Self.Status
 	fields := []cli.Field{{Label: "ready", Value: cli.YesNo(s.Ready)}}
 	for _, f := range s.Findings {
@@ -94,7 +94,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 
 // errorFields has a row for each service whose recent calls mostly ended with an error, on this node, through one of its
 // forwards, or on one provider. That is no finding, because the errors may be what the application intends.
-func errorFields(p api.Picture) []cli.Field {
+func errorFields(p api.Snapshot) []cli.Field {
 	services := p.GoServicesWithErrors()
 	for _, r := range p.Self.Routes {
 		if r.Condition() == api.Errors {
@@ -117,7 +117,7 @@ func errorFields(p api.Picture) []cli.Field {
 	return fields
 }
 
-func errorField(p api.Picture, service, where string) cli.Field {
+func errorField(p api.Snapshot, service, where string) cli.Field {
 	return cli.Field{
 		Label: api.Errors,
 		Value: "most recent calls to " + service + where + " ended with an error; run g2g why --service " + cli.ShellWord(service) + p.On.Flags(),
@@ -125,7 +125,7 @@ func errorField(p api.Picture, service, where string) cli.Field {
 }
 
 // StatusFields returns the table of g2g status. It lists the warnings after the node's findings.
-func StatusFields(p api.Picture, warnings ...string) []cli.Field {
+func StatusFields(p api.Snapshot, warnings ...string) []cli.Field {
 	s := p.Self.Status
 	now := p.Taken
 	pid := ""
@@ -157,7 +157,7 @@ func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 		{Label: "data", Value: fmt.Sprintf("%d local, %d received; %s", s.Data.Own, s.Data.Received, s.Data.Rates())},
 		{Label: "data hash", Value: s.Data.Hash},
 	}, s.Data.Fields(s.Data.Own+s.Data.Received), api.CapacityFields(s.Data.OverCapacity), []cli.Field{
-		{Label: "certificate", Value: api.CertText(s.Leaf, now)},
+		{Label: "certificate", Value: api.CertText(s.Certificate, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	})
@@ -192,8 +192,8 @@ func statusPeers(n api.PeerCounts) string {
 
 func signatureText(s api.SignatureView) string {
 	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), cli.Count(s.Count, "sample"))
-	if s.MeanDistance != nil {
-		text += ", mean divergence " + api.DistanceText(s.MeanDistance)
+	if s.MeanDivergence != nil {
+		text += ", mean divergence " + api.DivergenceText(s.MeanDivergence)
 	}
 	return text
 }

@@ -11,7 +11,7 @@ import (
 
 // A failing forward produces no finding while it is idle, but the status must not call the node healthy.
 func TestStatusShowsAnIdleForwardThatFails(t *testing.T) {
-	var p api.Picture
+	var p api.Snapshot
 	if got := fmt.Sprint(healthFields(p)); !strings.Contains(got, "health ok") {
 		t.Errorf("without forwards: got %s, want health ok", got)
 	}

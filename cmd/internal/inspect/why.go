@@ -23,7 +23,7 @@ type whyView struct {
 	Roles    []string     `json:"roles"`
 	Age      whyAgeView   `json:"staleness"`
 	Verdict  *verdictView `json:"verdict"` // null unless the peer is dead
-	Distance distanceView `json:"latency"`
+	RTT      latencyView  `json:"latency"`
 	Group    whyGroupView `json:"group"`
 	Position whyPlaceView `json:"position"`
 
@@ -36,8 +36,8 @@ type whyView struct {
 	whyData  string // explains DataSync
 }
 
-// A distanceView holds the RTT samples and their statistics.
-type distanceView struct {
+// A latencyView holds the RTT samples and their statistics.
+type latencyView struct {
 	Samples   []sampleView `json:"samples"` // oldest first
 	CountS    int64        `json:"count_s"` // how long a sample is used
 	LatencyMS *float64     `json:"latency_ms"`
@@ -132,7 +132,7 @@ with status 3.`,
 
 // explain returns the measurements of the peer that text refers to, and the node's time.
 func explain(ctx context.Context, a *cli.App, node *api.Client, text string) (whyView, time.Time, error) {
-	p, err := node.PictureWith(ctx, text)
+	p, err := node.SnapshotWith(ctx, text)
 	if err != nil {
 		return whyView{}, time.Time{}, err
 	}
@@ -166,12 +166,12 @@ func (v whyView) reasons() []string {
 }
 
 // whyOf builds the explanation of peer from the snapshot p and the node's reply to the Why RPC.
-func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
+func whyOf(p api.Snapshot, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
 	verdict := verdictOf(reply.GetVerdict())
 	view := whyView{
 		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Roles: peer.Roles,
 		Age: whyAge(p, peer, verdict), Verdict: verdict,
-		Distance: distanceView{
+		RTT: latencyView{
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
 		},
@@ -182,7 +182,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		Waiting: cli.NonNil(cli.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Peer == peer.ID })),
 	}
 	for _, s := range reply.GetRoundTrips() {
-		view.Distance.Samples = append(view.Distance.Samples, sampleView{
+		view.RTT.Samples = append(view.RTT.Samples, sampleView{
 			AgeS: float64(s.GetAgeMs()) / 1000, RTTMS: float64(s.GetRttUs()) / 1000,
 		})
 	}
@@ -195,7 +195,7 @@ const enoughSamples = 3
 
 // whyGroup describes the peer's latency group and the boundaries of the neighboring groups, or explains why the
 // peer has no group.
-func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
+func whyGroup(p api.Snapshot, peer api.PeerView, floor float64) whyGroupView {
 	view := whyGroupView{Letter: peer.Group, Floor: floor,
 		Why: "RTT has not been measured, so the peer has no latency group and is queried last"}
 	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
@@ -274,9 +274,9 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	}
 
 	estimate := "no recent RTT samples"
-	if n := len(v.Distance.Samples); n > 0 {
+	if n := len(v.RTT.Samples); n > 0 {
 		estimate = fmt.Sprintf("20th percentile of %s from the last %s",
-			cli.Count(n, "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))
+			cli.Count(n, "sample"), cli.Span(time.Duration(v.RTT.CountS)*time.Second))
 	}
 
 	position := "none"
@@ -290,10 +290,10 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "age", Value: age},
 		{Label: "", Value: v.Age.Why},
 	}, evidenceFields(v, now), connectionFields(v.Connection, now), []cli.Field{
-		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
+		{Label: "latency", Value: latencyText(v.RTT.LatencyMS)},
 		{Label: "", Value: estimate},
-		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS) + " of the raw samples"},
-		{Label: "samples", Value: samplesText(v.Distance.Samples)},
+		{Label: "median, p99", Value: latencyText(v.RTT.MedianMS) + ", " + latencyText(v.RTT.P99MS) + " of the raw samples"},
+		{Label: "samples", Value: samplesText(v.RTT.Samples)},
 		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
 		{Label: "", Value: v.Group.Why},
 		{Label: "floor", Value: fmt.Sprintf("%.2f (groups with RTTs within about %.0f%% of each other are merged)",
@@ -307,7 +307,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	if len(v.Roles) > 0 {
 		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
 	}
-	if len(v.Distance.Samples) == 0 {
+	if len(v.RTT.Samples) == 0 {
 		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
 	}
 	return fields

@@ -15,7 +15,7 @@ import (
 const maxMethodRows = 10
 
 // writeCalls prints what the real calls show: the providers of each balancer, and the methods on each side.
-func writeCalls(w io.Writer, p api.Picture, stats []api.ServiceStatsView, format string) error {
+func writeCalls(w io.Writer, p api.Snapshot, stats []api.ServiceStatsView, format string) error {
 	for i, b := range p.Self.Balancers {
 		if err := writeBalancer(w, p, i, b); err != nil {
 			return err
@@ -30,7 +30,7 @@ func writeCalls(w io.Writer, p api.Picture, stats []api.ServiceStatsView, format
 }
 
 // writeBalancer prints the providers of the balancer with index i, and their commonest errors.
-func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error {
+func writeBalancer(w io.Writer, p api.Snapshot, i int, b api.BalancerView) error {
 	title := b.Service + ", pick " + b.Pick
 	if b.Others > 0 {
 		title += fmt.Sprintf(" (%d of %d)", i+1, b.Others+1)
@@ -144,7 +144,7 @@ func writeMethods(w io.Writer, s api.ServiceStatsView, all bool) error {
 
 // warnOfErrors warns if most of the recent calls to a route, to a provider or through a forward ended with an error. It
 // is for a service without a failed test.
-func warnOfErrors(a *cli.App, p api.Picture) {
+func warnOfErrors(a *cli.App, p api.Snapshot) {
 	var places []string
 	for _, r := range p.Self.Routes {
 		if r.Condition() == api.Errors {

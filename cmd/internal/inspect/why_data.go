@@ -3,7 +3,7 @@ package inspect
 import "github.com/g2g-net/g2g/cmd/internal/api"
 
 // whyDataSync explains the verdict on whether a peer holds the same data as this node.
-func whyDataSync(p api.Picture, peer api.PeerView) string {
+func whyDataSync(p api.Snapshot, peer api.PeerView) string {
 	switch {
 	case peer.DataSync == api.SyncSame:
 		return "the peer's data has the same hash as this node's"

@@ -15,7 +15,7 @@ import (
 // explainRecorded is explainService for an inspected member. A test would dial with that member's identity, so it prints only
 // what the member has recorded about the service, and then fails because the result is incomplete.
 func explainRecorded(ctx context.Context, a *cli.App, node *api.Client, service, format string, noPeer error) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func explainRecorded(ctx context.Context, a *cli.App, node *api.Client, service,
 
 // isProxied reports whether an HTTP proxy's rule for all services may carry calls to the named service. Such a rule matches
 // any name, so one that mayBePeer counts only if a member provides it.
-func isProxied(p api.Picture, name string, mayBePeer bool) bool {
+func isProxied(p api.Snapshot, name string, mayBePeer bool) bool {
 	catalog := p.Catalog(p.Peers)
 	i := slices.IndexFunc(catalog, func(e api.ServiceEntry) bool { return e.Service == name })
 	if i < 0 {
@@ -60,7 +60,7 @@ func isProxied(p api.Picture, name string, mayBePeer bool) bool {
 }
 
 // recordedFields describes the last known state of the routes and forwards in p.
-func recordedFields(p api.Picture) (fields []cli.Field) {
+func recordedFields(p api.Snapshot) (fields []cli.Field) {
 	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
 
 	for _, r := range p.Self.Routes {

@@ -42,7 +42,7 @@ func isCapitalizedService(ctx context.Context, node *api.Client, text string) bo
 	if naming.FoldName(text) == text {
 		return false
 	}
-	p, _ := node.Picture(ctx) // the lookup of the peer reports any error
+	p, _ := node.Snapshot(ctx) // the lookup of the peer reports any error
 	serves := func(peer api.PeerView) bool { return slices.Contains(peer.Serves, text) }
 	return hasRuleFor(p, text) || slices.ContainsFunc(p.Peers, serves)
 }
@@ -59,7 +59,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		return explainRecorded(ctx, a, node, service, format, noPeer)
 	}
 
-	p, err := node.PictureServing(ctx, service)
+	p, err := node.SnapshotServing(ctx, service)
 	hasRule := hasRuleFor(p, service)
 	if why := p.Self.Status.Evicted; err == nil && why != "" {
 		if !hasRule && noPeer != nil {
@@ -122,7 +122,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 }
 
 // writeService prints the result of a service's tests, and what its real calls show.
-func writeService(a *cli.App, p api.Picture, service, format string, fields []cli.Field, ok bool) error {
+func writeService(a *cli.App, p api.Snapshot, service, format string, fields []cli.Field, ok bool) error {
 	name, _, _ := strings.Cut(service, "?")
 	view := whyServiceView{
 		Service: service, OK: ok, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
@@ -189,7 +189,7 @@ func blameIsolation(f api.ForwardView) {
 }
 
 // allowEntry returns the entry to suggest for a provider: its role if it has exactly one, and otherwise its ID.
-func allowEntry(p api.Picture, id string) string {
+func allowEntry(p api.Snapshot, id string) string {
 	if i := slices.IndexFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == id }); i >= 0 && len(p.Peers[i].Roles) == 1 {
 		return "role:" + p.Peers[i].Roles[0]
 	}
@@ -197,7 +197,7 @@ func allowEntry(p api.Picture, id string) string {
 }
 
 // hasRuleFor reports whether the node has a route or forward that names the service.
-func hasRuleFor(p api.Picture, service string) bool {
+func hasRuleFor(p api.Snapshot, service string) bool {
 	return slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == service }) ||
 		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") })
 }

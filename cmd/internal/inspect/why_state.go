@@ -63,7 +63,7 @@ func verdictOf(v *adminpb.Verdict) *verdictView {
 }
 
 // whyAge explains the peer's state by its heartbeat age.
-func whyAge(p api.Picture, peer api.PeerView, verdict *verdictView) whyAgeView {
+func whyAge(p api.Snapshot, peer api.PeerView, verdict *verdictView) whyAgeView {
 	s := p.Staleness
 	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable,
 		Why: "the state of a client-mode peer depends only on when it last called this node"}

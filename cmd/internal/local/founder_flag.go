@@ -30,7 +30,7 @@ func CallWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 	}
 
 	return api.Call(ctx, a, func(node *api.Client) error {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}

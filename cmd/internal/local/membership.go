@@ -51,7 +51,7 @@ func MembershipIn(dir string) (Membership, error) {
 	var seeds []string
 	if member {
 		saved, _ := d.Load() // the node reports a damaged file when it starts
-		evicted, seeds = storedEviction(d, genesis, chain), saved.Services
+		evicted, seeds = storedEviction(d, genesis, chain), saved.AddedSeeds
 	}
 	err = errors.Join(err, d.Close())
 	if err != nil || !member {
@@ -74,7 +74,7 @@ func storedEviction(d *store.Dir, genesis pki.Genesis, chain pki.Chain) string {
 }
 
 // membershipOf returns the membership of a running node.
-func membershipOf(p api.Picture) Membership {
+func membershipOf(p api.Snapshot) Membership {
 	m := Membership{ID: p.Self.Network, name: p.Self.NetworkName, Mode: p.Self.Mode, depth: int(p.Self.Status.Depth)}
 	m.evicted = p.Self.Status.Evicted
 	for _, link := range p.Self.Chain {
@@ -119,7 +119,7 @@ func CurrentMembership(ctx context.Context, dir string) (m Membership, running b
 		return Membership{}, false, err
 	}
 	defer node.Close()
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	return membershipOf(p), true, err
 }
 

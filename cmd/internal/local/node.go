@@ -99,7 +99,7 @@ func BusyHint(err error) error {
 
 // Alive checks that the node's event loop responds.
 func (r *Running) Alive(ctx context.Context) error {
-	_, err := r.Node.Picture(ctx)
+	_, err := r.Node.Snapshot(ctx)
 	return err
 }
 

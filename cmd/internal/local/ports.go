@@ -44,7 +44,7 @@ func PortHint(err error, dir string, c config.Config) error {
 }
 
 // forwardHint adds a hint to err if one of the forwards listens on the port, which is given as ":N".
-func forwardHint(err error, port string, forwards []config.Passage) error {
+func forwardHint(err error, port string, forwards []config.Rule) error {
 	for _, f := range forwards {
 		if strings.HasSuffix(f.Address, port) {
 			return &cli.Failure{

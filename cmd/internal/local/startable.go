@@ -31,8 +31,8 @@ func StartingMembership(ctx context.Context, dir string) Membership {
 	}
 	if client, err := api.Dial(ctx, dir); err == nil {
 		defer client.Close()
-		seeds, _ := client.Services(ctx)
-		for _, s := range cli.Matching(seeds, func(s api.ServiceView) bool { return s.Origin == api.OriginAdded }) {
+		seeds, _ := client.Seeds(ctx)
+		for _, s := range cli.Matching(seeds, func(s api.SeedView) bool { return s.Origin == api.OriginAdded }) {
 			m.seeds = append(m.seeds, s.Address)
 		}
 	}

@@ -128,7 +128,7 @@ func verifyFounderKey(ctx context.Context, a *cli.App, file string) error {
 	// callWithKey compares the key with the node's admission chain, so it only remains to check that there is a
 	// chain.
 	return local.CallWithKey(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}

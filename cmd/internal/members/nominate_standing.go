@@ -51,7 +51,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(cli.WrongUsage("label "+err.Error(), ""))
 	}
 
-	p, err := c.Picture(ctx)
+	p, err := c.Snapshot(ctx)
 	if err != nil {
 		return fail(err)
 	}
@@ -83,7 +83,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	if err != nil {
 		return fail(err)
 	}
-	signed, err := record.Seal(founder, network)
+	signed, err := record.Sign(founder, network)
 	if err != nil {
 		return fail(err)
 	}

@@ -100,7 +100,7 @@ func relayWarnings(ctx context.Context, node *api.Client, preview api.Membership
 	if len(evicted) == 0 {
 		return nil
 	}
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return []string{"cannot check whether members lose their relays: " + err.Error()}
 	}

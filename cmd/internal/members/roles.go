@@ -53,7 +53,7 @@ func NewRolesCommand(a *cli.App) *cobra.Command {
 
 // showRoles prints the grants about the peer in args, or all holders of roles if args is empty.
 func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string, format string) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	var peer api.AdmissionView
 	if err == nil && len(args) > 0 {
 		peer, err = node.Member(ctx, args[0], api.ToShow)

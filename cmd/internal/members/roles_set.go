@@ -136,7 +136,7 @@ func normalizeRoles(held, mayGrant *[]string) error {
 // setRoles looks up the peer or token in r, previews the change of roles, asks for confirmation and applies it. It
 // signs with the founder key if that is not nil.
 func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, founder *pki.Identity) (result api.MembershipChangeView, err error) {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return result, err
 	}

@@ -130,7 +130,7 @@ func revokeAtIssuer(ctx context.Context, node *api.Client, token api.NominationV
 		return node.Revoke(ctx, token.TokenID)
 	}
 	// A dry run only checks that this node is the issuer.
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err == nil && token.Nominator != p.Self.ID {
 		return &cli.Failure{Why: fmt.Errorf("token %s was not issued by this node", token.TokenID), Code: cli.ExitNobody}
 	}

@@ -38,7 +38,7 @@ func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 		if err != nil {
 			return config.Edit{}, err
 		}
-		return config.EditRules(kind, func(p config.Passage) bool { return slices.Contains(rules, p) }, changed...)
+		return config.EditRules(kind, func(p config.Rule) bool { return slices.Contains(rules, p) }, changed...)
 	})
 }
 

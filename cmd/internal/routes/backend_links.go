@@ -14,7 +14,7 @@ import (
 //
 // A node that starts is deliberately less strict. It refuses every call of such a route, whereas refusing to start could
 // lock out an operator who logs in through another route.
-func checkBackendLinks(a *cli.App, added []config.Passage) error {
+func checkBackendLinks(a *cli.App, added []config.Rule) error {
 	dir, err := a.Dir()
 	if err != nil {
 		return err

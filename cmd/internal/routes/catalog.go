@@ -61,7 +61,7 @@ Exits with status 3 if some members could not be queried.`,
 // printCatalog prints the services that match want, with their providers. After printing, it fails if the list may
 // be incomplete, or if want names a service that has no available provider.
 func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Selector, format string) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ whatever their tags. If there are no such forwards, it exits with status 2.`,
 // connect connects the standard streams to a service until the connection ends. The slice peer holds the PEER
 // argument, or is empty if the node's forwards name the providers.
 func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if evicted := p.Self.Status.Evicted; evicted != "" {
 		return &cli.Failure{Why: errors.New("this node is no longer a member: " + evicted), Hint: "on this node, run g2g doctor", Code: cli.ExitRefused}
 	}
@@ -78,7 +78,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return err
 	}
 	name, _, _ := strings.Cut(service, "?")
-	hasForward := slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return config.Passage{Service: f.Service}.Name() == name })
+	hasForward := slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return config.Rule{Service: f.Service}.Name() == name })
 	if len(peer) == 0 && !hasForward {
 		return cli.WrongUsage("missing argument PEER, because this node has no forward for "+cli.Printable(name),
 			"name the members that may provide it, with role:ROLE, a member's name, or '*' for every member")
@@ -122,7 +122,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 
 // openConnection sends the request. The check says which provider the node has reached, or why it reached none.
 func openConnection(
-	ctx context.Context, node *api.Client, p api.Picture, request *adminpb.ConnectRequest,
+	ctx context.Context, node *api.Client, p api.Snapshot, request *adminpb.ConnectRequest,
 ) (adminpb.Admin_ConnectClient, health.Check, error) {
 	stream, err := node.RPC.Connect(ctx)
 	if err != nil {
@@ -139,7 +139,7 @@ func openConnection(
 // explainLoss returns the error for a tunnel to the provider of check that has become unavailable.
 func explainLoss(ctx context.Context, node *api.Client, check health.Check, cause error) error {
 	// A provider's status is missing if it was queued behind data. Its leave then shows the stop.
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	left := slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == check.Provider && peer.State == api.StateLeft })
 
 	message := status.Convert(cause).Message()

@@ -13,12 +13,12 @@ import (
 )
 
 // reportUndo tests the backends of the routes whose drain was undone, and prints the routes. before holds them as they were.
-func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []config.Passage, format string) error {
-	p, err := node.Picture(ctx)
+func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []config.Rule, format string) error {
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
-	routes := routesIn(p, cli.Map(before, func(p config.Passage) string { return p.Service }))
+	routes := routesIn(p, cli.Map(before, func(p config.Rule) string { return p.Service }))
 
 	// The last regular check may be from before the backend was stopped or started.
 	errs := make([]error, len(routes))
@@ -32,7 +32,7 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 	}
 
 	for i, r := range routes {
-		wasDraining := slices.ContainsFunc(before, func(p config.Passage) bool { return p.Service == r.Service && p.Drain })
+		wasDraining := slices.ContainsFunc(before, func(p config.Rule) bool { return p.Service == r.Service && p.Drain })
 		switch {
 		case errs[i] != nil:
 			a.Warn("the backend of %s was not tested: %s", r.Service, cli.Reason(errs[i]))
@@ -65,7 +65,7 @@ func testRoute(ctx context.Context, node *api.Client, route api.RouteView) (api.
 	}
 	for deadline := time.Now().Add(firstCheckTime); !agrees(route) && time.Now().Before(deadline); {
 		cli.Pause(ctx, cli.RetryInterval)
-		if p, err = node.Picture(ctx); err != nil {
+		if p, err = node.Snapshot(ctx); err != nil {
 			return route, err
 		}
 		// A route without health checks never agrees that its backend is down, and must keep the test's error.

@@ -32,7 +32,7 @@ type drainWait struct {
 
 // run waits, and then prints the routes. It does so after a timeout too. It never ends a call itself, because only the
 // operator knows what a session is worth. before is a snapshot from before the drain.
-func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, before api.Picture, format string) error {
+func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, before api.Snapshot, format string) error {
 	w.warnOfWaiting(a, before) // the drain may have ended them already
 	p, err := w.poll(ctx, a, node)
 	if ctx.Err() != nil {
@@ -61,7 +61,7 @@ func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, befor
 
 // warnOfWaiting warns, once for each caller and service, of the sessions that have no path. A draining route has no hold,
 // so they are about to end, and would then pass for calls that have finished.
-func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
+func (w *drainWait) warnOfWaiting(a *cli.App, p api.Snapshot) {
 	waiting := cli.Matching(p.Self.Status.Waiting, func(s api.WaitingView) bool {
 		return s.Side == api.SideServer && slices.Contains(w.services, s.Service)
 	})
@@ -84,7 +84,7 @@ func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
 }
 
 // rows returns the routes to print. A list of names omits the skipped ones, because it cannot mark them.
-func (w *drainWait) rows(p api.Picture, format string) []api.RouteView {
+func (w *drainWait) rows(p api.Snapshot, format string) []api.RouteView {
 	rows := routesIn(p, w.services)
 	if format == cli.AsName {
 		return rows
@@ -100,7 +100,7 @@ const drainChoices = "repeat the command to wait again, or pass --undo to accept
 
 // poll returns the first snapshot in which no call is left, or the one at the timeout. It fails if the node stops or a
 // route does not drain, because the number of calls then proves nothing.
-func (w *drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.Picture, error) {
+func (w *drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.Snapshot, error) {
 	deadline := time.Now().Add(w.timeout)
 	progress := a.Progress("waiting for calls to end")
 	defer progress.End()
@@ -108,7 +108,7 @@ func (w *drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api
 	announced := time.Now().Add(announceTime)
 	for {
 		announcing := time.Now().Before(announced) // read first, so that it holds for the snapshot
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if hasStopped(err) {
 			return p, &cli.Failure{
 				Why:  fmt.Errorf("the node in %s stopped during the wait, and may have ended calls", node.Dir),
@@ -150,7 +150,7 @@ func hasStopped(err error) bool {
 }
 
 // callsLeft lists the calls and connections in flight by service, or returns "" if there are none.
-func (w *drainWait) callsLeft(p api.Picture) string {
+func (w *drainWait) callsLeft(p api.Snapshot) string {
 	var left []string
 	for _, s := range p.Self.ServiceStats {
 		if s.Side == api.SideServer && s.Running > 0 && slices.Contains(w.services, s.Service) {

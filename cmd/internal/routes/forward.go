@@ -71,14 +71,14 @@ one at --listen, passing --local, or changing a rule of an HTTP proxy, deletes n
 
 // checkNewPorts refuses a forward that would share a port with another program. That program's clients
 // would otherwise reach a remote service without noticing.
-func checkNewPorts(existing, added []config.Passage, sharesPort func(address string) bool) error {
+func checkNewPorts(existing, added []config.Rule, sharesPort func(address string) bool) error {
 	for _, rule := range added {
 		_, port, err := net.SplitHostPort(rule.Address)
 		if rule.Socket() != "" || err != nil {
 			continue
 		}
 		// On the port of an existing forward, the program that answers is the node itself.
-		ownPort := slices.ContainsFunc(existing, func(old config.Passage) bool { return strings.HasSuffix(old.Address, ":"+port) })
+		ownPort := slices.ContainsFunc(existing, func(old config.Rule) bool { return strings.HasSuffix(old.Address, ":"+port) })
 		if !ownPort && sharesPort(rule.Address) {
 			return &cli.Failure{
 				Why:  fmt.Errorf("another program already accepts connections at %s, and its clients could reach the forward instead", rule.Address),
@@ -90,13 +90,13 @@ func checkNewPorts(existing, added []config.Passage, sharesPort func(address str
 }
 
 // reportForwards prints the forwards that were added, and warns of those that fail a test.
-func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
+func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Rule, format string) error {
 	checkCtx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 
 	var tested []api.ForwardView
 	for _, rule := range added {
-		if _, err := node.PictureServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
+		if _, err := node.SnapshotServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
 			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
 			continue
 		}
@@ -106,12 +106,12 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		tested = append(tested, result.Self.Forwards...)
 	}
 
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
 	forwards := cli.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
-		return slices.ContainsFunc(added, func(rule config.Passage) bool {
+		return slices.ContainsFunc(added, func(rule config.Rule) bool {
 			// A forward on port 0 is listed with the port that the system chose.
 			return rule.Service == f.Service && (rule.Address == f.Listen || strings.HasSuffix(rule.Address, ":0"))
 		})
@@ -136,7 +136,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 
 		// If a member provides the service, the name is right, or the advice above names the protocol.
 		if c, _ := f.Failure(); f.Providers == 0 && c.Provider == "" {
-			suggestApplication(a, config.Passage{Service: f.Service, Protocol: f.Protocol})
+			suggestApplication(a, config.Rule{Service: f.Service, Protocol: f.Protocol})
 		}
 	}
 
@@ -198,7 +198,7 @@ ALLOW shows members by name, or by ID with -o wide.`,
 	f := cli.Output(c)
 	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}
@@ -209,7 +209,7 @@ ALLOW shows members by name, or by ID with -o wide.`,
 }
 
 // warnOfEviction warns if the node is no longer a member.
-func warnOfEviction(a *cli.App, p api.Picture) {
+func warnOfEviction(a *cli.App, p api.Snapshot) {
 	if why := p.Self.Status.Evicted; why != "" {
 		a.Warn("every provider refuses this node, because it is no longer a member: %s", why)
 	}

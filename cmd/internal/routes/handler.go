@@ -181,7 +181,7 @@ func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bo
 		return writeForScripts(a, f, nil, handlerView.events) // nothing is in effect
 	}
 	return api.Call(ctx, a, func(node *api.Client) error {
-		if p, _ := node.Picture(ctx); p.Self.Status.Mode == api.ModeClient && len(h.Queries()) > 0 {
+		if p, _ := node.Snapshot(ctx); p.Self.Status.Mode == api.ModeClient && len(h.Queries()) > 0 {
 			a.Warn("this node is in client mode, so the queries of other members do not reach it")
 		}
 		return handlerListing(ctx, node).Write(a.Out, f.Value, []handlerView{viewOfHandler(h)})

@@ -52,7 +52,7 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoine
 
 	list := config.Allow(entries...)
 	// Refuse an @TIME suffix in the future. Config.Warnings finds those, so wrap the list in a configuration.
-	if warnings := (config.Config{Routes: []config.Passage{{Allow: list}}}).Warnings(); len(warnings) > 0 {
+	if warnings := (config.Config{Routes: []config.Rule{{Allow: list}}}).Warnings(); len(warnings) > 0 {
 		return config.AllowList{}, cli.WrongUsage(warnings[0], "pass the ID alone; if its eviction is dated in the future, use g2g vouch")
 	}
 	return list, nil

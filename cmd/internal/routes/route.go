@@ -60,17 +60,17 @@ Only the members in --allow, which is required, can use the route.` + ruleAddHel
 }
 
 // reportRoutes prints the routes that were added, and warns if a backend fails its first check or a test.
-func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
+func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []config.Rule, format string) error {
 	var routes []api.RouteView
 	// Wait for the first health check, if these routes have one. All added rules have the same options.
 	for deadline := time.Now().Add(firstCheckTime); ; cli.Pause(ctx, cli.RetryInterval) {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}
 
 		routes = cli.Matching(p.Self.Routes, func(r api.RouteView) bool {
-			return slices.ContainsFunc(added, func(rule config.Passage) bool { return rule.Service == r.Service })
+			return slices.ContainsFunc(added, func(rule config.Rule) bool { return rule.Service == r.Service })
 		})
 		pending := slices.ContainsFunc(routes, func(r api.RouteView) bool { return r.Health == health.Unchecked })
 		if !pending || added[0].TCP() || added[0].NoHealthCheck || time.Now().After(deadline) {
@@ -105,7 +105,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(listed))
 		}
 		if !isListed && !r.NotGRPC() {
-			suggestApplication(a, config.Passage{Service: r.Service, Protocol: r.Protocol})
+			suggestApplication(a, config.Rule{Service: r.Service, Protocol: r.Protocol})
 		}
 	}
 
@@ -160,7 +160,7 @@ HOLD appears if a route has --hold, and SOURCE says member if it has --member-ad
 	f := cli.Output(c)
 	api.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
-		p, err := node.Picture(ctx)
+		p, err := node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}

@@ -41,7 +41,7 @@ func missingAllow(purpose string) error {
 }
 
 // A ruleReport prints the rules that a running node has just accepted.
-type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
+type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Rule, format string) error
 
 // ruleAddCommand adds the options and the action to c, which is route add or forward add, and returns c. The
 // command must already have the flag for its address.
@@ -97,7 +97,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 
 // apply adds the rules for the services, and warns of effects that the user may not expect. It returns the rules, and
 // whether a running node has put them into effect.
-func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (added []config.Passage, applied bool, err error) {
+func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (added []config.Rule, applied bool, err error) {
 	var before config.Config
 	_, applied, err = editRules(ctx, a, r.kind, func(file config.Config) (config.Edit, error) {
 		before = file
@@ -132,7 +132,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 	}
 
 	for _, p := range added {
-		replaced := cli.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
+		replaced := cli.Matching(existing, func(old config.Rule) bool { return r.replaces(p, old) })
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
@@ -156,13 +156,13 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 }
 
 // isSingleService reports whether p is a rule for one gRPC service.
-func isSingleService(p config.Passage) bool {
+func isSingleService(p config.Rule) bool {
 	return p.Protocol == "" || p.Protocol == config.ProtocolGRPC
 }
 
 // suggestApplication prints a note if p is a rule for one gRPC service whose name has no package, because such a name
 // was probably meant for a whole server. The protocol is never inferred, since that would expose all of the backend.
-func suggestApplication(a *cli.App, p config.Passage) {
+func suggestApplication(a *cli.App, p config.Rule) {
 	if isSingleService(p) && !strings.Contains(p.Name(), ".") {
 		a.Note("this rule carries only a gRPC service whose full name is %s; for all services of a gRPC server, "+
 			"pass --protocol grpc-app --replace", p.Name())
@@ -198,7 +198,7 @@ no %[1]s in the file.`, kind),
 	f := cli.Output(c)
 
 	c.RunE = func(c *cobra.Command, services []string) error {
-		var rules []config.Passage
+		var rules []config.Rule
 		var removed []removedView
 		_, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (_ config.Edit, err error) {
 			rules, err = selectRules(file, services...)
@@ -209,7 +209,7 @@ no %[1]s in the file.`, kind),
 			for _, p := range rules {
 				removed = append(removed, removedView{Service: p.Service, Address: p.Address})
 			}
-			return config.EditRules(kind, func(p config.Passage) bool { return slices.Contains(rules, p) })
+			return config.EditRules(kind, func(p config.Rule) bool { return slices.Contains(rules, p) })
 		})
 		if err != nil {
 			return err
@@ -255,13 +255,13 @@ func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) st
 // --listen to c, which narrows the selection to one address. The function warns if a service selects several forwards.
 func ruleSelector(
 	a *cli.App, c *cobra.Command, kind config.RuleKind,
-) func(file config.Config, services ...string) ([]config.Passage, error) {
+) func(file config.Config, services ...string) ([]config.Rule, error) {
 	var listen string
 	if kind == config.Forward {
 		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address")
 	}
 
-	return func(file config.Config, services ...string) ([]config.Passage, error) {
+	return func(file config.Config, services ...string) ([]config.Rule, error) {
 		at, err := cleanAddress(kind, listen)
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
@@ -275,7 +275,7 @@ func ruleSelector(
 		rules, err := rulesFor(kind, file.Rules(kind), services, at.Address)
 		for _, service := range services {
 			if found, _ := rulesFor(kind, rules, []string{service}, ""); len(found) > 1 {
-				places := cli.Map(found, func(p config.Passage) string { return p.Service + " at " + p.Address })
+				places := cli.Map(found, func(p config.Rule) string { return p.Service + " at " + p.Address })
 				a.Warn("%s selects %d forwards: %s; --listen selects one", service, len(found), strings.Join(places, ", "))
 			}
 		}
@@ -286,10 +286,10 @@ func ruleSelector(
 // rulesFor returns the existing rules for the given services, only at address unless that is empty. It fails if a
 // service has no such rule.
 func rulesFor(
-	kind config.RuleKind, existing []config.Passage, services []string, address string,
-) (rules []config.Passage, err error) {
+	kind config.RuleKind, existing []config.Rule, services []string, address string,
+) (rules []config.Rule, err error) {
 	for _, service := range services {
-		found := cli.Matching(existing, func(p config.Passage) bool {
+		found := cli.Matching(existing, func(p config.Rule) bool {
 			return (p.Service == service || p.Name() == service) && (address == "" || p.Address == address)
 		})
 		if len(found) == 0 {
@@ -302,7 +302,7 @@ func rulesFor(
 				Hint: fmt.Sprintf("run g2g %s list; g2g config view --origin shows where the rules come from", kind), Code: cli.ExitNobody,
 			}
 		}
-		rules = append(rules, cli.Matching(found, func(p config.Passage) bool { return !slices.Contains(rules, p) })...)
+		rules = append(rules, cli.Matching(found, func(p config.Rule) bool { return !slices.Contains(rules, p) })...)
 	}
 	return rules, nil
 }
@@ -325,7 +325,7 @@ func editRules(
 	defer file.Close()
 
 	// Parse the current file by applying an edit that changes nothing. Creating such an edit cannot fail.
-	noEdit, _ := config.EditRules(kind, func(config.Passage) bool { return false })
+	noEdit, _ := config.EditRules(kind, func(config.Rule) bool { return false })
 	if kind == handlerKind {
 		noEdit, _ = config.EditHandler(-1, nil)
 	}

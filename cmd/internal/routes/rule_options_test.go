@@ -17,11 +17,11 @@ var sampleValues = map[reflect.Type]any{
 // A field without an option would have no flag, and --replace would reset it. Drain has a command of its own, whose
 // tests cover --replace.
 func TestEveryFieldOfARuleHasAFlagAndSurvivesReplace(t *testing.T) {
-	for field := range reflect.TypeFor[config.Passage]().Fields() {
+	for field := range reflect.TypeFor[config.Rule]().Fields() {
 		if field.Name == "Service" || field.Name == "Address" || field.Name == "Drain" {
 			continue
 		}
-		old := config.Passage{Service: "db", Address: "127.0.0.1:1"}
+		old := config.Rule{Service: "db", Address: "127.0.0.1:1"}
 		if field.Name == "SocketMode" {
 			old.Address = "unix:/run/db"
 		}
@@ -39,7 +39,7 @@ func TestEveryFieldOfARuleHasAFlagAndSurvivesReplace(t *testing.T) {
 			if only := ruleOptions[i].only; only != "" && only != kind {
 				continue
 			}
-			r := ruleRequest{kind: kind, given: config.Passage{Service: "db"}, isGiven: func(string) bool { return false }, replace: true}
+			r := ruleRequest{kind: kind, given: config.Rule{Service: "db"}, isGiven: func(string) bool { return false }, replace: true}
 			if got := r.merge(old); got != old {
 				t.Errorf("%s add --replace without --%s: got %+v, want %+v", kind, ruleOptions[i].flag, got, old)
 			}

@@ -16,9 +16,9 @@ import (
 
 // configuredAddress returns address, unless the system chose it for a service's forward on port 0. It then returns that
 // forward's address in the file, so that the address that g2g forward list shows also names the forward.
-func configuredAddress(address string, services []string, existing []config.Passage, running []api.ForwardView) string {
+func configuredAddress(address string, services []string, existing []config.Rule, running []api.ForwardView) string {
 	host, _, err := net.SplitHostPort(address)
-	if err != nil || slices.ContainsFunc(existing, func(p config.Passage) bool { return p.Address == address }) {
+	if err != nil || slices.ContainsFunc(existing, func(p config.Rule) bool { return p.Address == address }) {
 		return address
 	}
 	anyPort := net.JoinHostPort(host, "0")
@@ -33,22 +33,22 @@ func configuredAddress(address string, services []string, existing []config.Pass
 }
 
 // deletedForwards returns the existing forwards that the added ones replace without having their address and tags.
-func (r ruleRequest) deletedForwards(existing, added []config.Passage) []config.Passage {
+func (r ruleRequest) deletedForwards(existing, added []config.Rule) []config.Rule {
 	if r.kind != config.Forward || !r.replace {
 		return nil
 	}
-	return cli.Matching(existing, func(old config.Passage) bool {
-		replaced := slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })
-		continued := slices.ContainsFunc(added, func(p config.Passage) bool { return p.Service == old.Service && p.Address == old.Address })
+	return cli.Matching(existing, func(old config.Rule) bool {
+		replaced := slices.ContainsFunc(added, func(p config.Rule) bool { return r.replaces(p, old) })
+		continued := slices.ContainsFunc(added, func(p config.Rule) bool { return p.Service == old.Service && p.Address == old.Address })
 		return replaced && !continued
 	})
 }
 
 // checkDeletions refuses to delete a forward whose allow list differs from that of the forward at the given address.
 // Such forwards lead to different installations, so one is not a copy of the other.
-func (r ruleRequest) checkDeletions(existing, added []config.Passage) error {
+func (r ruleRequest) checkDeletions(existing, added []config.Rule) error {
 	for _, old := range r.deletedForwards(existing, added) {
-		i := slices.IndexFunc(added, func(p config.Passage) bool { return p.Name() == old.Name() })
+		i := slices.IndexFunc(added, func(p config.Rule) bool { return p.Name() == old.Name() })
 		named, exists := forwardAt(existing, added[i])
 		if !exists || sameMembers(named.Allow, old.Allow) {
 			continue
@@ -64,10 +64,10 @@ func (r ruleRequest) checkDeletions(existing, added []config.Passage) error {
 }
 
 // forwardAt returns the existing forward that has the service name and the address of p.
-func forwardAt(existing []config.Passage, p config.Passage) (config.Passage, bool) {
-	i := slices.IndexFunc(existing, func(old config.Passage) bool { return old.Name() == p.Name() && old.Address == p.Address })
+func forwardAt(existing []config.Rule, p config.Rule) (config.Rule, bool) {
+	i := slices.IndexFunc(existing, func(old config.Rule) bool { return old.Name() == p.Name() && old.Address == p.Address })
 	if i < 0 {
-		return config.Passage{}, false
+		return config.Rule{}, false
 	}
 	return existing[i], true
 }
@@ -79,7 +79,7 @@ func sameMembers(a, b config.AllowList) bool {
 
 // changeInPlace returns a shell command that puts the added forwards in place of those at their address, and keeps
 // the services' forwards at other addresses. It removes the old ones and then adds the new ones with all their options.
-func (r ruleRequest) changeInPlace(existing, added []config.Passage) string {
+func (r ruleRequest) changeInPlace(existing, added []config.Rule) string {
 	var removed []string
 	var address string
 	servicesByFlags := map[string][]string{} // services with the same options share a command

@@ -14,23 +14,23 @@ import (
 // A ruleRequest holds the flags of route add or forward add.
 type ruleRequest struct {
 	kind    config.RuleKind
-	given   config.Passage
+	given   config.Rule
 	isGiven func(flag string) bool
 	replace bool
 
-	existing    []config.Passage // the rules of the kind in the file; nil until it has been read
-	globalFlags []string         // for a command that an error suggests
+	existing    []config.Rule // the rules of the kind in the file; nil until it has been read
+	globalFlags []string      // for a command that an error suggests
 }
 
 // replaces reports whether p takes the place of old, or conflicts with it without --replace.
-func (r ruleRequest) replaces(p, old config.Passage) bool {
+func (r ruleRequest) replaces(p, old config.Rule) bool {
 	if p.Name() != old.Name() {
 		return false
 	}
 	// Each forward on port 0 gets its own port, so one with other tags is no conflict. --replace changes its tags only if no
 	// forward has the given ones.
 	if r.kind == config.Forward && picksPort(p) && p.Service != old.Service {
-		sameTags := slices.ContainsFunc(r.existing, func(e config.Passage) bool {
+		sameTags := slices.ContainsFunc(r.existing, func(e config.Rule) bool {
 			return e.Service == p.Service && e.Address == p.Address
 		})
 		return r.replace && !sameTags && p.Address == old.Address
@@ -46,12 +46,12 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 }
 
 // picksPort reports whether the system chooses the port of a forward.
-func picksPort(p config.Passage) bool { return p.Socket() == "" && strings.HasSuffix(p.Address, ":0") }
+func picksPort(p config.Rule) bool { return p.Socket() == "" && strings.HasSuffix(p.Address, ":0") }
 
 // cleanAddress returns a minimal rule with an address in canonical form. It has sources only if the
 // address requires them.
-func cleanAddress(kind config.RuleKind, address string) (config.Passage, error) {
-	p := config.Passage{Service: "any", Address: address, Protocol: config.ProtocolTCP, Allow: config.Allow("role:any")} // as members:PORT needs
+func cleanAddress(kind config.RuleKind, address string) (config.Rule, error) {
+	p := config.Rule{Service: "any", Address: address, Protocol: config.ProtocolTCP, Allow: config.Allow("role:any")} // as members:PORT needs
 	if path, err := filepath.Abs(p.Socket()); err == nil && p.Socket() != "" {
 		p.Address = "unix:" + path
 	}
@@ -64,7 +64,7 @@ func cleanAddress(kind config.RuleKind, address string) (config.Passage, error) 
 }
 
 // rules returns a valid rule for each service, merged with the existing rule that it replaces.
-func (r ruleRequest) rules(existing []config.Passage, services []string) (rules []config.Passage, err error) {
+func (r ruleRequest) rules(existing []config.Rule, services []string) (rules []config.Rule, err error) {
 	// An invalid address is reported below with the whole rule. A socket is the exception, because only its
 	// absolute path may be invalid.
 	at, err := cleanAddress(r.kind, r.given.Address)
@@ -74,8 +74,8 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 	r.given.Address = cmp.Or(at.Address, r.given.Address)
 
 	for _, r.given.Service = range services {
-		replaced := cli.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
-		sameAddress := cli.Matching(replaced, func(old config.Passage) bool { return old.Address == r.given.Address })
+		replaced := cli.Matching(existing, func(old config.Rule) bool { return r.replaces(r.given, old) })
+		sameAddress := cli.Matching(replaced, func(old config.Rule) bool { return old.Address == r.given.Address })
 		if len(sameAddress) > 0 {
 			replaced = sameAddress
 		}
@@ -109,7 +109,7 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 }
 
 // check returns a rule in canonical form, or a usage error if it is invalid or has no allow list.
-func (r ruleRequest) check(rule config.Passage) (config.Passage, error) {
+func (r ruleRequest) check(rule config.Rule) (config.Rule, error) {
 	hasList := rule.Allow.IsSet()
 	if !hasList {
 		rule.Allow = config.Allow() // so that every protocol reports a missing list in the same way
@@ -130,7 +130,7 @@ func (r ruleRequest) check(rule config.Passage) (config.Passage, error) {
 
 // merge returns the rule that takes the place of old. With --replace, it has the options of old that
 // were not given.
-func (r ruleRequest) merge(old config.Passage) config.Passage {
+func (r ruleRequest) merge(old config.Rule) config.Rule {
 	p := r.given
 	p.Address = cmp.Or(p.Address, old.Address)
 	p.Drain = old.Drain // only route drain changes it
@@ -161,7 +161,7 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 }
 
 // withoutUnfitOptions returns p without the options that a protocol rejects.
-func withoutUnfitOptions(p config.Passage, protocol string) config.Passage {
+func withoutUnfitOptions(p config.Rule, protocol string) config.Rule {
 	if protocol == config.ProtocolTCP || protocol == config.ProtocolHTTPProxy {
 		p.Balance = ""
 	} else {
@@ -182,9 +182,9 @@ func alwaysLocal(protocol string) bool {
 
 // addition returns the edit that adds rules, and with --replace removes the existing rules that they replace. An
 // identical rule is no conflict, so scripts can repeat the command.
-func (r ruleRequest) addition(existing, added []config.Passage) (config.Edit, error) {
-	conflicts := func(old config.Passage) bool {
-		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })
+func (r ruleRequest) addition(existing, added []config.Rule) (config.Edit, error) {
+	conflicts := func(old config.Rule) bool {
+		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Rule) bool { return r.replaces(p, old) })
 	}
 	if i := slices.IndexFunc(existing, conflicts); i >= 0 && !r.replace {
 		hint := fmt.Sprintf("pass --replace to change it, or add a member with g2g %s allow", r.kind)
@@ -196,6 +196,6 @@ func (r ruleRequest) addition(existing, added []config.Passage) (config.Edit, er
 			Hint: hint, Code: cli.ExitFailed,
 		}
 	}
-	missing := slices.DeleteFunc(slices.Clone(added), func(p config.Passage) bool { return slices.Contains(existing, p) })
+	missing := slices.DeleteFunc(slices.Clone(added), func(p config.Rule) bool { return slices.Contains(existing, p) })
 	return config.EditRules(r.kind, conflicts, missing...)
 }

@@ -32,7 +32,7 @@ type handlerNode interface {
 	HandlerEvents() iter.Seq[host.Event]
 	RestoreEvent(ctx context.Context, e host.Event, senderChain []byte) (host.Event, error)
 	Peers(ctx context.Context) ([]node.Peer, error)
-	Picture(ctx context.Context) (host.Picture, error)
+	Snapshot(ctx context.Context) (host.Snapshot, error)
 	Tags() map[string]string
 	Info() node.Info
 	Stopping() <-chan struct{}

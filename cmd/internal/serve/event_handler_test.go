@@ -59,8 +59,8 @@ func (n *fakeNode) Peers(context.Context) ([]node.Peer, error) {
 func (n *fakeNode) RestoreEvent(_ context.Context, e host.Event, _ []byte) (host.Event, error) {
 	return e, nil
 }
-func (n *fakeNode) Picture(context.Context) (host.Picture, error) {
-	return host.Picture{}, node.ErrBusy
+func (n *fakeNode) Snapshot(context.Context) (host.Snapshot, error) {
+	return host.Snapshot{}, node.ErrBusy
 }
 func (n *fakeNode) HoldDir() (func(), error)  { return func() {}, nil }
 func (n *fakeNode) Stopping() <-chan struct{} { return nil }

@@ -29,7 +29,7 @@ func TestGCPercentIsRaisedDuringStartup(t *testing.T) {
 		if p := gcPercent(); p != usual {
 			t.Errorf("GC percent after startup = %d, want %d", p, usual)
 		}
-		gc.configure(config.Config{Routes: make([]config.Passage, 1)})
+		gc.configure(config.Config{Routes: make([]config.Rule, 1)})
 		if p := gcPercent(); p != proxyGCPercent {
 			t.Errorf("GC percent with a route = %d, want %d", p, proxyGCPercent)
 		}

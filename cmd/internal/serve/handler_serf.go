@@ -42,12 +42,12 @@ func newSerfMode(n handlerNode) *serfMode {
 // members returns the peers as Serf would list them: with the local node, without client-mode
 // members, and with an IP address first wherever there is one.
 func (s *serfMode) members(ctx context.Context, peers []node.Peer) ([]node.Peer, error) {
-	snapshot, err := s.node.Picture(ctx)
+	snapshot, err := s.node.Snapshot(ctx)
 	if err != nil || snapshot.Gossip == nil {
 		return nil, err
 	}
 
-	self := snapshot.Gossip.Contact
+	self := snapshot.Gossip.MemberRecord
 	peers = append(peers, node.Peer{
 		ID: self.ID, Name: self.Name, Mode: self.Mode, State: node.StateAlive, Addresses: self.Addresses, Tags: pki.TagMap(self.Tags),
 		Roles: snapshot.Gossip.Roles,
@@ -121,7 +121,7 @@ func (s *serfMode) resolve(ctx context.Context, names []string) {
 // predatesJoin reports whether another member sent a broadcast before this node joined the network.
 func (s *serfMode) predatesJoin(ctx context.Context, e host.Event) bool {
 	if s.joinedAt == 0 {
-		if p, err := s.node.Picture(ctx); err == nil && p.Gossip != nil {
+		if p, err := s.node.Snapshot(ctx); err == nil && p.Gossip != nil {
 			s.joinedAt = p.Gossip.MemberFrom
 		}
 	}

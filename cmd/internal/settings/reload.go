@@ -68,7 +68,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 // warnOfMissingLists repeats the node's finding about rules without an allow list. A reload accepts such rules, so that
 // they can be repaired one at a time.
 func warnOfMissingLists(ctx context.Context, a *cli.App, node *api.Client) {
-	p, _ := node.Picture(ctx) // the result of the reload matters more
+	p, _ := node.Snapshot(ctx) // the result of the reload matters more
 	for _, f := range p.Self.Status.Findings {
 		if f.Kind == health.NoAllowList {
 			a.Warn("%s", f.Message)

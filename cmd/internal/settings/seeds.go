@@ -50,7 +50,7 @@ func seedsListCommand(a *cli.App) *cobra.Command {
 // listSeeds prints the seed addresses of the running node.
 func listSeeds(a *cli.App, c *cobra.Command, format string) error {
 	return api.Call(c.Context(), a, func(node *api.Client) error {
-		services, err := node.Services(c.Context())
+		services, err := node.Seeds(c.Context())
 		if err != nil {
 			return err
 		}
@@ -74,12 +74,12 @@ have up to 64 seed addresses.`,
 
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		address := pki.CleanAddress(args[0])
-		services, err := node.AddService(ctx, address)
+		services, err := node.AddSeed(ctx, address)
 		if err != nil {
 			return err
 		}
 
-		s, ok := api.ServiceAt(services, address)
+		s, ok := api.SeedAt(services, address)
 		if !ok || s.Origin == api.OriginPeers {
 			return &cli.Failure{
 				Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxSeeds),
@@ -109,7 +109,7 @@ Exits with status 5 if the address is not found.`,
 
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		address := pki.CleanAddress(args[0])
-		before, err := node.Services(ctx)
+		before, err := node.Seeds(ctx)
 		if err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ Exits with status 5 if the address is not found.`,
 			return err
 		}
 
-		if _, err := node.RemoveService(ctx, address); err != nil {
+		if _, err := node.RemoveSeed(ctx, address); err != nil {
 			return err
 		}
 		a.Note("removed seed address %s", gone.Address)
@@ -139,8 +139,8 @@ func seedArgument(c *cobra.Command, args []string) error {
 }
 
 // removable returns the seed address to remove, or an error that explains why it cannot be removed.
-func removable(services []api.ServiceView, address string) (api.ServiceView, error) {
-	s, ok := api.ServiceAt(services, address)
+func removable(services []api.SeedView, address string) (api.SeedView, error) {
+	s, ok := api.SeedAt(services, address)
 	switch {
 	case !ok:
 		return s, &cli.Failure{
@@ -164,23 +164,23 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 }
 
 // SeedListing returns the output of g2g seeds.
-func SeedListing(now time.Time) cli.Listing[api.ServiceView] {
-	return cli.Listing[api.ServiceView]{
-		Name: func(s api.ServiceView) string { return s.Address },
-		Columns: []cli.Column[api.ServiceView]{
-			{Title: "ADDRESS", Cell: func(s api.ServiceView) string { return s.Address }},
-			{Title: "ORIGIN", Cell: func(s api.ServiceView) string { return s.Origin }},
-			{Title: "DIALS", Spare: 3, Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
-			{Title: "LAST", Spare: 1, Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
-			{Title: "ANSWERED", Brief: answerer, Cell: func(s api.ServiceView) string { return cmp.Or(s.Error, answerer(s)) }},
-			{Title: "LEARNED FROM", Spare: 2, List: true, Cell: func(s api.ServiceView) string { return cli.List(s.LearnedFrom) }},
+func SeedListing(now time.Time) cli.Listing[api.SeedView] {
+	return cli.Listing[api.SeedView]{
+		Name: func(s api.SeedView) string { return s.Address },
+		Columns: []cli.Column[api.SeedView]{
+			{Title: "ADDRESS", Cell: func(s api.SeedView) string { return s.Address }},
+			{Title: "ORIGIN", Cell: func(s api.SeedView) string { return s.Origin }},
+			{Title: "DIALS", Spare: 3, Cell: func(s api.SeedView) string { return fmt.Sprint(s.Visits) }},
+			{Title: "LAST", Spare: 1, Cell: func(s api.SeedView) string { return ago(s.LastVisit, now) }},
+			{Title: "ANSWERED", Brief: answerer, Cell: func(s api.SeedView) string { return cmp.Or(s.Error, answerer(s)) }},
+			{Title: "LEARNED FROM", Spare: 2, List: true, Cell: func(s api.SeedView) string { return cli.List(s.LearnedFrom) }},
 		},
-		Notes: []cli.Column[api.ServiceView]{{Title: "error", Cell: func(s api.ServiceView) string { return s.Error }}},
+		Notes: []cli.Column[api.SeedView]{{Title: "error", Cell: func(s api.SeedView) string { return s.Error }}},
 	}
 }
 
 // answerer returns the member that answered at a seed address, if one did.
-func answerer(s api.ServiceView) string {
+func answerer(s api.SeedView) string {
 	switch {
 	case s.Error != "":
 		return ""
@@ -203,7 +203,7 @@ func ago(t *time.Time, now time.Time) string {
 // completeAdded completes the seed addresses that can be removed. It ignores errors and timeouts.
 func completeAdded(a *cli.App) cobra.CompletionFunc {
 	return api.CompleteFromNode(a, func(ctx context.Context, node *api.Client) (added []cobra.Completion, err error) {
-		services, err := node.Services(ctx)
+		services, err := node.Seeds(ctx)
 		for _, s := range services {
 			if s.Origin == api.OriginAdded {
 				added = append(added, cobra.CompletionWithDesc(s.Address, s.Origin))

@@ -87,7 +87,7 @@ func writeBackup(ctx context.Context, a *cli.App, dir string, w io.Writer, skipS
 		return err
 	}
 	defer node.Close()
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}

@@ -287,7 +287,7 @@ func watchJoin(
 // refuseFlags warns of the configuration flags that a running node does not apply, and returns a usage error for them. It
 // returns nil for a node that has a network, which refuses the command itself, with or without the flags.
 func refuseFlags(ctx context.Context, a *cli.App, node *api.Client, flags config.Values) error {
-	p, err := node.Picture(ctx)
+	p, err := node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}

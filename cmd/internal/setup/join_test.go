@@ -50,7 +50,7 @@ func TestDialBackHint(t *testing.T) {
 		"running, disabled": {nil, &adminpb.RelayStatus{}, withoutRelays},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := clitest.FakePicture()
+			s := clitest.FakeSnapshot()
 			s.Self.Relay = c.running
 			var out bytes.Buffer
 			a := cli.NewApp(strings.NewReader(""), &out, &out, c.environ)

@@ -295,7 +295,7 @@ func askOutcome(ctx context.Context, node *api.Client, id string) (restartOutcom
 	}
 	outcome := restartOutcome{release: node.Release(ctx), dropped: int(reply.GetDropped()), paused: int(reply.GetPaused())}
 	outcome.tags = runtimeTags(ctx, node)
-	if p, err := node.Picture(ctx); err == nil {
+	if p, err := node.Snapshot(ctx); err == nil {
 		outcome.evicted = p.Self.Status.Evicted
 	}
 	return outcome, nil

@@ -27,7 +27,7 @@ const whySignerEvicted = "the signer has been evicted"
 
 // A Verdict is a revocation record with its effect.
 type Verdict struct {
-	pki.Ruling
+	pki.Revocation
 	Status  Status // empty if the record evicts nothing
 	WhyVoid string // set if Status is Void
 
@@ -66,7 +66,7 @@ func (n *Network) isRevoked(s subject) bool {
 func (n *Network) Revoked() (prefixes []uint64) {
 	for _, s := range n.Existing {
 		if s.Out {
-			prefixes = append(prefixes, subjectOf(s.Ruling).prefix())
+			prefixes = append(prefixes, subjectOf(s.Revocation).prefix())
 		}
 	}
 	return prefixes
@@ -87,31 +87,31 @@ func (n *Network) Audit() Audit {
 	for _, s := range n.Existing {
 		// Standing tokens have no nomination. A record that does not evict announces them.
 		if !s.Token.IsZero() && !s.Out {
-			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
+			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Signer)
 		}
 	}
 
 	evicted := n.evictedBy()
 	for _, s := range n.Existing {
-		v := Verdict{Ruling: s.Ruling}
+		v := Verdict{Revocation: s.Revocation}
 		if s.Out {
 			v = n.verdict(s)
 		}
 		if s.Out && v.WhyVoid != whySignerEvicted {
-			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Sealer, subjectOf(s.Ruling)}]))
+			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Signer, subjectOf(s.Revocation)}]))
 		}
 
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
 			// The signer of a revocation need not be the token's issuer, so no issuer is passed.
 			token := n.tokenStatus(s.Token, pki.Key{})
-			token.RevokedAt = signedAt(s.Ruling)
+			token.RevokedAt = signedAt(s.Revocation)
 			token.Roles = cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
 			a.Tokens[s.Token] = token
 		}
 
 		// The issuer's revocation has replaced its announcement, so it must describe the token even if it is void.
 		if _, described := a.Tokens[s.Token]; !described && !s.Token.IsZero() && v.WhyVoid == whySignerEvicted {
-			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
+			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Signer)
 		}
 		a.Verdicts = append(a.Verdicts, v)
 	}
@@ -119,7 +119,7 @@ func (n *Network) Audit() Audit {
 }
 
 // signedAt returns the time in a record's version, in Unix seconds.
-func signedAt(r pki.Ruling) int64 { return max(1, int64(r.Version/1000)) } //nolint:gosec // below 2^54
+func signedAt(r pki.Revocation) int64 { return max(1, int64(r.Version/1000)) } //nolint:gosec // below 2^54
 
 // EvictedAt returns the date of the earliest record that evicts a node, or the zero time if the node
 // is not evicted. If none of its chains is known, any record that names it counts.
@@ -131,7 +131,7 @@ func (n *Network) EvictedAt(id pki.ID) (at time.Time) {
 	for _, s := range n.Existing {
 		applies := s.Out && s.Node == id
 		if l != nil {
-			applies = evicts(s.Ruling, l)
+			applies = evicts(s.Revocation, l)
 		}
 		if signed := time.UnixMilli(int64(s.Version)); applies && (at.IsZero() || signed.Before(at)) { //nolint:gosec // an overflow only makes it earlier
 			at = signed
@@ -149,8 +149,8 @@ type recordKey struct {
 func (n *Network) evictedBy() map[recordKey][]string {
 	names := map[recordKey][]string{}
 	for _, l := range n.links {
-		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 && e.Ruling.Node != l.id && n.isCurrent(l) {
-			key := recordKey{e.Ruling.Sealer, subjectOf(e.Ruling)}
+		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 && e.Revocation.Node != l.id && n.isCurrent(l) {
+			key := recordKey{e.Revocation.Signer, subjectOf(e.Revocation)}
 			names[key] = append(names[key], n.label(l.id))
 		}
 	}
@@ -159,7 +159,7 @@ func (n *Network) evictedBy() map[recordKey][]string {
 
 // verdict returns the effect of a record that evicts its subject. It leaves the members that the record evicts to the caller.
 func (n *Network) verdict(s records.SignedRevocation) Verdict {
-	v := Verdict{Ruling: s.Ruling}
+	v := Verdict{Revocation: s.Revocation}
 	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
 	if signerEvicted && !n.isCovered(s) {
 		if l := n.regainedAccess(s); l != nil {
@@ -176,8 +176,8 @@ func (n *Network) verdict(s records.SignedRevocation) Verdict {
 
 // status returns the status of an eviction that has not ended with its signer, and the reason if that status is Void.
 func (n *Network) status(s records.SignedRevocation, signerEvicted bool) (status Status, whyVoid string) {
-	links := n.bySubject[subjectOf(s.Ruling)]
-	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Ruling) {
+	links := n.bySubject[subjectOf(s.Revocation)]
+	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Revocation) {
 		return Superseded, ""
 	}
 
@@ -185,12 +185,12 @@ func (n *Network) status(s records.SignedRevocation, signerEvicted bool) (status
 	for _, l := range links {
 		// The eviction of a token is meant for its members too.
 		if s.Node.IsZero() {
-			l = cmp.Or(firstEscaping(s.Ruling, l, nil), l)
+			l = cmp.Or(firstEscaping(s.Revocation, l, nil), l)
 		}
 		switch {
 		case l.denied != nil: // this chain has no access, as the record demands
-		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero() && !evicts(s.Ruling, l): // a member that a revocation keeps
-		case s.Sealer != n.Founder && l.ancestor(s.Sealer) == nil:
+		case n.hasAuthority(s.Signer, l) && s.Node.IsZero() && !evicts(s.Revocation, l): // a member that a revocation keeps
+		case s.Signer != n.Founder && l.ancestor(s.Signer) == nil:
 			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
 				n.label(l.Chain.Nominator()))
 		default: // the record applies or used to apply, but a higher signer has given the chain access
@@ -204,21 +204,21 @@ func (n *Network) status(s records.SignedRevocation, signerEvicted bool) (status
 	case len(links) > 0:
 		return status, ""
 	// No chain of the subject is known. Only these two kinds of record count as enforced without one.
-	case s.Node.IsZero() && !signerEvicted, s.Sealer == n.Founder && len(s.Kept) == 0:
+	case s.Node.IsZero() && !signerEvicted, s.Signer == n.Founder && len(s.Kept) == 0:
 		return Enforced, ""
 	}
 	return Unverified, ""
 }
 
 // evicts reports whether r would evict l if it were the only record.
-func evicts(r pki.Ruling, l *link) bool {
-	_, err := pki.NewRulings([]pki.Ruling{r}).Judge(l.Chain)
+func evicts(r pki.Revocation, l *link) bool {
+	_, err := pki.NewRevocations([]pki.Revocation{r}).Judge(l.Chain)
 	return err != nil
 }
 
 // firstEscaping returns the first of l and its descendants that has access although r evicts it, or nil. If excused is
 // not nil, it skips the links for which that is true, and their descendants.
-func firstEscaping(r pki.Ruling, l *link, excused func(*link) bool) *link {
+func firstEscaping(r pki.Revocation, l *link, excused func(*link) bool) *link {
 	if hasAccess(l) {
 		if !evicts(r, l) || (excused != nil && excused(l)) {
 			return nil
@@ -235,11 +235,11 @@ func firstEscaping(r pki.Ruling, l *link, excused func(*link) bool) *link {
 
 // vouchedInSpiteOf reports whether the subject of r has joined again, and has since been reinstated with
 // the chain that r evicted. Only a vouch, or an eviction with --reinstate, makes that chain valid.
-func (n *Network) vouchedInSpiteOf(r pki.Ruling) bool {
+func (n *Network) vouchedInSpiteOf(r pki.Revocation) bool {
 	current := n.current(r.Node)
 	return current != nil && hasAccess(current) && !refused(n.history, current) &&
 		slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool {
-			return l != current && hasAccess(l) && l.ancestor(r.Sealer) != nil
+			return l != current && hasAccess(l) && l.ancestor(r.Signer) != nil
 		})
 }
 
@@ -270,7 +270,7 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 
 	if l := n.current(issuer.ID()); l != nil && !standingAndUsable {
 		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 {
-			status.RevokedAt = signedAt(e.Ruling)
+			status.RevokedAt = signedAt(e.Revocation)
 		}
 	}
 	return status

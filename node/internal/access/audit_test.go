@@ -23,7 +23,7 @@ func TestEvictedAt(t *testing.T) {
 	// storeRecord stores an eviction or a reinstatement one minute later, and returns its time.
 	storeRecord := func(signer *member, id pki.ID, evicts bool) time.Time {
 		w.Now = w.Now.Add(time.Minute)
-		w.store(signer, pki.Ruling{Node: id, Out: evicts, Version: pki.Ruling{}.Next(w.Now)})
+		w.store(signer, pki.Revocation{Node: id, Out: evicts, Version: pki.Revocation{}.Next(w.Now)})
 		return w.Now
 	}
 	storeRecord(other, child.ID(), eviction)

@@ -93,25 +93,25 @@ func (n *Network) chainOf(signer pki.Key) (c pki.Chain) {
 }
 
 // asSigned returns planned records in the form that a table holds, without their signatures.
-func (n *Network) asSigned(planned []pki.Ruling) []records.SignedRevocation {
-	return lists.Map(planned, func(r pki.Ruling) records.SignedRevocation {
-		return records.SignedRevocation{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}, Chain: n.chainOf(r.Sealer)}
+func (n *Network) asSigned(planned []pki.Revocation) []records.SignedRevocation {
+	return lists.Map(planned, func(r pki.Revocation) records.SignedRevocation {
+		return records.SignedRevocation{Revocation: r, Statement: pki.Envelope{Payload: r.Payload()}, Chain: n.chainOf(r.Signer)}
 	})
 }
 
-// rulingUsage counts the revocation records once the given ones have been added. A full table drops the records of
-// evicted signers, so those do not count as used. If the table may drop them, rulingUsage also names the members that
+// revocationUsage counts the revocation records once the given ones have been added. A full table drops the records of
+// evicted signers, so those do not count as used. If the table may drop them, revocationUsage also names the members that
 // would then regain access.
-func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
+func (n *Network) revocationUsage(added ...pki.Revocation) (u usage, exposed []string) {
 	u = n.newUsage("revocation records", records.MaxRevocations)
-	all := lists.Filter(n.Existing, func(s records.SignedRevocation) bool { return !slices.ContainsFunc(added, sameAs(s.Ruling)) })
+	all := lists.Filter(n.Existing, func(s records.SignedRevocation) bool { return !slices.ContainsFunc(added, sameAs(s.Revocation)) })
 	all = append(all, n.asSigned(added)...)
 	set := n.with(added...)
 	ofValidSigners := lists.Filter(all, func(s records.SignedRevocation) bool { _, err := set.Judge(s.Chain); return err == nil })
-	var remaining []pki.Ruling
+	var remaining []pki.Revocation
 	for _, s := range ofValidSigners {
-		u.bySigner[s.Sealer]++
-		remaining = append(remaining, s.Ruling)
+		u.bySigner[s.Signer]++
+		remaining = append(remaining, s.Revocation)
 	}
 	u.used, u.total = slots(ofValidSigners), slots(all)
 	if u.total > u.used && u.mayDrop() {
@@ -121,10 +121,10 @@ func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
 }
 
 // exposedBy names the members that would gain access if only the remaining records were kept.
-func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
+func (n *Network) exposedBy(added, remaining []pki.Revocation) (names []string) {
 	set := n.with(added...)
 	history := n.historyWith(added...)
-	laterSet := pki.NewRulings(remaining)
+	laterSet := pki.NewRevocations(remaining)
 	laterHistory := n.historyOf(remaining)
 	for _, l := range n.links {
 		gains := n.allows(laterSet, l) && (!n.allows(set, l) || refusalEnds(history, laterHistory, l))
@@ -212,11 +212,11 @@ func (p *planner) checkGrantCapacity(fraction float64) error {
 	return p.checkGrowth(p.grantUsage(p.Granted, includeDormant), p.grantUsage(p.rolesAfter(), includeDormant), fraction)
 }
 
-// checkRulingCapacity is checkGrowth for the plan's revocation records. It also warns of the existing records that the
+// checkRevocationCapacity is checkGrowth for the plan's revocation records. It also warns of the existing records that the
 // new ones displace, and of the members that could regain access as a result.
-func (p *planner) checkRulingCapacity(fraction float64) error {
-	before, exposedBefore := p.rulingUsage()
-	after, exposed := p.rulingUsage(p.Rulings...)
+func (p *planner) checkRevocationCapacity(fraction float64) error {
+	before, exposedBefore := p.revocationUsage()
+	after, exposed := p.revocationUsage(p.Revocations...)
 	if err := p.checkGrowth(before, after, fraction); err != nil {
 		return err
 	}
@@ -238,14 +238,14 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 
 	table := records.NewRevocationTable(pki.Key{}, p.Existing)
 	table.Limit = p.TableLimit
-	dropped, err := table.Displaces(p.Now, p.asSigned(p.Rulings))
+	dropped, err := table.Displaces(p.Now, p.asSigned(p.Revocations))
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, p.howToFree(before))
 	}
 	if len(dropped) > 0 {
 		p.warn("to free space, members drop these records of evicted signers, which a vouch for the signer will not restore: %s",
 			listFirst(lists.Map(dropped, func(s records.SignedRevocation) string {
-				return p.subjectLabel(s.Ruling) + " by " + p.label(s.Sealer.ID())
+				return p.subjectLabel(s.Revocation) + " by " + p.label(s.Signer.ID())
 			})))
 	}
 	return nil
@@ -257,7 +257,7 @@ func (p *planner) checkCapacity() error {
 	if p.req.Force {
 		fraction = 1
 	}
-	err := cmp.Or(p.checkRulingCapacity(fraction), p.checkGrantCapacity(1))
+	err := cmp.Or(p.checkRevocationCapacity(fraction), p.checkGrantCapacity(1))
 	return cmp.Or(p.checkReturningSigners(err != nil), err)
 }
 
@@ -265,11 +265,11 @@ func (p *planner) checkCapacity() error {
 // a member still holds its records and spreads them again, which could overflow the tables. With full, which means that
 // the plan itself does not fit, it refuses any reinstated member that may nominate.
 func (p *planner) checkReturningSigners(full bool) error {
-	after, _ := p.rulingUsage(p.Rulings...)
+	after, _ := p.revocationUsage(p.Revocations...)
 	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
 		displaced := 0 // about one for each record since its eviction
 		if eviction, ok := errors.AsType[*pki.Eviction](l.denied); ok && after.mayDrop() {
-			displaced = lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Version >= eviction.Ruling.Version })
+			displaced = lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Version >= eviction.Revocation.Version })
 		}
 		if full || p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
 			return fmt.Errorf("%w: the records that %s signed may no longer fit; have it join again with a new data directory", records.ErrFull, p.label(l.id))
@@ -312,8 +312,8 @@ func (n *Network) CheckNewToken(issuer pki.Key, hasRoles, standing bool) (err er
 		err = p.checkGrantCapacity(additionFraction)
 	}
 	if standing && err == nil {
-		p.add(pki.Ruling{Token: placeholder})
-		err = p.checkRulingCapacity(additionFraction)
+		p.add(pki.Revocation{Token: placeholder})
+		err = p.checkRevocationCapacity(additionFraction)
 	}
 	return err
 }

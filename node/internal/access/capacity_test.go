@@ -30,7 +30,7 @@ func (w *world) host(issuer *member, name string) *member {
 // fill has a member evict unknown IDs until the network has the given number of records.
 func (w *world) fill(signer *member, total int) {
 	for i := len(w.Existing); i < total; i++ {
-		w.store(signer, pki.Ruling{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: pki.Ruling{}.Next(w.Now)})
+		w.store(signer, pki.Revocation{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: pki.Revocation{}.Next(w.Now)})
 	}
 }
 
@@ -133,13 +133,13 @@ func (s *smallWorld) apply(plans ...Plan) {
 	s.Now = s.Now.Add(time.Second)
 	for _, plan := range plans {
 		n := New(s.Facts)
-		want, wantRoles := n.with(plan.Rulings...), n.Granted.With(n.with(plan.Rulings...), plan.Unsigned()...)
-		s.evictions.Take(s.Now, n.asSigned(plan.Rulings))
+		want, wantRoles := n.with(plan.Revocations...), n.Granted.With(n.with(plan.Revocations...), plan.Unsigned()...)
+		s.evictions.Take(s.Now, n.asSigned(plan.Revocations))
 		s.grants.Refresh()
 		s.grants.Take(s.Now, lists.Map(plan.Unsigned(), func(g pki.Grant) records.SignedGrant {
 			return records.SignedGrant{Grant: g, SignerChain: n.chainOf(g.Signer)}
 		}), false)
-		s.dropped += len(s.Existing) + len(plan.Rulings) - len(s.evictions.All())
+		s.dropped += len(s.Existing) + len(plan.Revocations) - len(s.evictions.All())
 		s.Existing, s.Granted = s.evictions.All(), s.grants.Set()
 		for _, l := range n.links {
 			if got := n.allows(s.evictions.Set(), l); got != n.allows(want, l) || s.Granted.Of(l.Chain) != wantRoles.Of(l.Chain) {
@@ -183,8 +183,8 @@ func TestLargeRecordsCountByTheirSize(t *testing.T) {
 	w, root := newWorld(t)
 	for i := range 900 {
 		w.Existing = append(w.Existing, records.SignedRevocation{
-			Ruling:    pki.Ruling{Sealer: root.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}},
-			Statement: pki.Envelope{Payload: make([]byte, 4096)}, Chain: root.chain,
+			Revocation: pki.Revocation{Signer: root.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}},
+			Statement:  pki.Envelope{Payload: make([]byte, 4096)}, Chain: root.chain,
 		})
 	}
 	if err := New(w.Facts).CheckNewToken(root.Key(), false /* hasRoles */, true /* standing */); !errors.Is(err, records.ErrFull) {

@@ -19,11 +19,11 @@ const maxCarried = 256
 // and the unknown members that the original exempts. A plain copy could affect other members, because the new signer
 // has authority over more chains. If the signer has its own eviction of the subject, the copy replaces that, and so
 // exempts no unknown member that either record evicts.
-func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
+func (p *planner) takeOver(r pki.Revocation, spare func(*link) bool) pki.Revocation {
 	own := p.planned(subjectOf(r))
-	replaced := []pki.Ruling{own}
+	replaced := []pki.Revocation{own}
 	// An original that stays in force goes on vouching by itself.
-	if signer := p.current(r.Sealer.ID()); signer != nil && !p.allows(p.after(), signer) {
+	if signer := p.current(r.Signer.ID()); signer != nil && !p.allows(p.after(), signer) {
 		replaced = append(replaced, r)
 	}
 	vouches := p.inheritVouches(replaced...)
@@ -34,7 +34,7 @@ func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 		})
 		r = own
 	}
-	r.Sealer = p.signer
+	r.Signer = p.signer
 	r.Until = 0
 	return p.exempt(r, append(unknown, pinsOf(p.branches(subjectOf(r), spare, true))...), vouches)
 }
@@ -50,7 +50,7 @@ func (p *planner) carryOver(evicted pki.ID, filter func(records.SignedRevocation
 	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
 	// out if no branch stays open that could contain the subjects.
 	skipUnknown := (len(openNames) == 0 || p.req.Force) &&
-		lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Sealer.ID() == evicted }) > maxCarried
+		lists.Count(p.Existing, func(s records.SignedRevocation) bool { return s.Signer.ID() == evicted }) > maxCarried
 	if skipUnknown && len(openNames) > 0 {
 		p.warn("this drops the records of %s about IDs and tokens that no member knows; any that joined through these regain access: %s",
 			p.label(evicted), listFirst(openNames))
@@ -58,36 +58,36 @@ func (p *planner) carryOver(evicted pki.ID, filter func(records.SignedRevocation
 
 	var names []string
 	for _, s := range p.Existing {
-		if skipUnknown && len(p.bySubject[subjectOf(s.Ruling)]) == 0 {
+		if skipUnknown && len(p.bySubject[subjectOf(s.Revocation)]) == 0 {
 			continue
 		}
 
-		evictsAnother := s.Out && s.Sealer.ID() == evicted && s.Node != evicted
+		evictsAnother := s.Out && s.Signer.ID() == evicted && s.Node != evicted
 		// A vouch copies records that have long been void, and whose subjects may have been vouched for since.
-		own := p.held(p.signer, subjectOf(s.Ruling))
+		own := p.held(p.signer, subjectOf(s.Revocation))
 		withdrawn := p.req.Vouch && !own.Out && own.Version > s.Version
 		if !evictsAnother || withdrawn || !filter(s) || p.isCovered(s) {
 			continue
 		}
 
 		if !p.appliesBelow(s, opened) {
-			if len(openNames) > 0 && p.keepsIDOut(s.Ruling) {
-				p.byID = append(p.byID, s.Ruling)
+			if len(openNames) > 0 && p.keepsIDOut(s.Revocation) {
+				p.byID = append(p.byID, s.Revocation)
 			}
 			continue
 		}
 
-		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
+		if slices.ContainsFunc(p.Revocations, func(r pki.Revocation) bool { return subjectOf(r) == subjectOf(s.Revocation) }) {
 			continue // add would replace the record that the plan already has about this subject
 		}
-		if len(p.Rulings) > maxCarried {
+		if len(p.Revocations) > maxCarried {
 			return fmt.Errorf("more than %d revocation records of %s would have to be signed again, because they may apply below %s; "+
 				"retire or revoke those first, or evict with --force to drop the records about IDs that no member knows",
 				maxCarried, p.label(evicted), listFirst(openNames))
 		}
 
-		p.addCopy(p.copyOf(s.Ruling, after), s.Ruling)
-		names = append(names, p.subjectLabel(s.Ruling))
+		p.addCopy(p.copyOf(s.Revocation, after), s.Revocation)
+		names = append(names, p.subjectLabel(s.Revocation))
 	}
 
 	if len(names) > 0 {
@@ -98,7 +98,7 @@ func (p *planner) carryOver(evicted pki.ID, filter func(records.SignedRevocation
 
 // copyOf returns the signer's copy of an evicted member's record. The set after holds the records that the request
 // itself needs.
-func (p *planner) copyOf(r pki.Ruling, after *pki.Rulings) pki.Ruling {
+func (p *planner) copyOf(r pki.Revocation, after *pki.Revocations) pki.Revocation {
 	return p.takeOver(r, func(l *link) bool {
 		if hasAccess(l) {
 			return true
@@ -110,7 +110,7 @@ func (p *planner) copyOf(r pki.Ruling, after *pki.Rulings) pki.Ruling {
 
 // addCopy adds a record with the date of its original, because it makes no new decision. Allow-list entries of the form
 // ID@TIME thus stay valid, and a newer version of the original is still reported as undone.
-func (p *planner) addCopy(r, original pki.Ruling) {
+func (p *planner) addCopy(r, original pki.Revocation) {
 	p.addDated(r, time.UnixMilli(min(allow.SignedAt(original), p.Now.UnixMilli())))
 }
 
@@ -121,7 +121,7 @@ func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names [
 			names = append(names, p.linkLabel(l))
 		}
 	}
-	if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) {
+	if slices.ContainsFunc(p.Revocations, func(r pki.Revocation) bool { return len(p.unknownPins(r.Kept)) > 0 }) {
 		names = append(names, "kept members that no one knows")
 	}
 	return names
@@ -129,12 +129,12 @@ func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names [
 
 // appliesBelow reports whether s may decide on a known chain that continues from an opened link, or on an unknown one.
 func (p *planner) appliesBelow(s records.SignedRevocation, opened func(*link) bool) bool {
-	links := p.bySubject[subjectOf(s.Ruling)]
+	links := p.bySubject[subjectOf(s.Revocation)]
 	if len(links) == 0 {
 		return true
 	}
 	return slices.ContainsFunc(links, func(l *link) bool {
-		signer := l.ancestor(s.Sealer)
+		signer := l.ancestor(s.Signer)
 		if signer == nil {
 			return false
 		}
@@ -152,13 +152,13 @@ func (p *planner) appliesBelow(s records.SignedRevocation, opened func(*link) bo
 // vouches for every member that s evicts.
 func (n *Network) isCovered(s records.SignedRevocation) bool {
 	signer := n.byChain[s.Chain.Hash()]
-	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(higher records.SignedRevocation) bool {
-		return higher.Out && n.hasAuthority(higher.Sealer, signer) && !n.keepsEvicted(higher.Ruling, s.Ruling)
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Revocation)], func(higher records.SignedRevocation) bool {
+		return higher.Out && n.hasAuthority(higher.Signer, signer) && !n.keepsEvicted(higher.Revocation, s.Revocation)
 	})
 }
 
 // keepsEvicted reports whether r merely keeps a chain that the other record, which has the same subject, evicts.
-func (n *Network) keepsEvicted(r, other pki.Ruling) bool {
+func (n *Network) keepsEvicted(r, other pki.Revocation) bool {
 	if !r.Confined {
 		return false
 	}

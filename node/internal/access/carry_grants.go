@@ -50,18 +50,18 @@ func (p *planner) carryGrants() {
 		return
 	}
 
-	rulingsBefore := p.with()
-	rulingsAfter := p.after()
+	revocationsBefore := p.with()
+	revocationsAfter := p.after()
 	grantsIgnoringEvictions := p.Granted.With(nil)
 	grantsAfter := p.rolesAfter()
 
 	for _, l := range p.links { // parents first, whose new grants limit what their descendants get
-		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulingsAfter, l) {
+		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(revocationsAfter, l) {
 			continue
 		}
 
 		was, is := p.decision(p.Granted, l), p.decision(grantsAfter, l)
-		if !p.keepsAccess(rulingsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
+		if !p.keepsAccess(revocationsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
 			was = p.decision(grantsIgnoringEvictions, l)
 			if p.signedWhileEvicted(was) {
 				was.Effect = records.HeldRoles{}
@@ -84,7 +84,7 @@ func (p *planner) carryGrants() {
 // signedWhileEvicted reports whether a verdict gives roles by a grant that is dated after its signer's eviction.
 func (n *Network) signedWhileEvicted(v records.GrantVerdict) bool {
 	at := n.EvictedAt(v.Signer.ID())
-	return v.Effect != records.HeldRoles{} && !at.IsZero() && v.Version >= pki.Ruling{}.Next(at)
+	return v.Effect != records.HeldRoles{} && !at.IsZero() && v.Version >= pki.Revocation{}.Next(at)
 }
 
 // maxWarnings is the number of warnings after which a plan names no more members.
@@ -120,16 +120,16 @@ func (p *planner) warnOfReinstatedRoles() {
 
 // keepsAccess reports whether l has access under the given records. For the link of a standing token, it is enough that
 // one of the token's members has.
-func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
-	if p.allows(rulings, l) {
+func (p *planner) keepsAccess(revocations *pki.Revocations, l *link) bool {
+	if p.allows(revocations, l) {
 		return true
 	}
-	return l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(rulings, pod) })
+	return l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(revocations, pod) })
 }
 
 // CheckCarried returns an error if revocation records would void grants that signer has not replaced.
-func (n *Network) CheckCarried(signer pki.Key, records []pki.Ruling) error {
-	p := &planner{Network: n, signer: signer, Plan: Plan{Rulings: records}}
+func (n *Network) CheckCarried(signer pki.Key, records []pki.Revocation) error {
+	p := &planner{Network: n, signer: signer, Plan: Plan{Revocations: records}}
 	p.carryGrants()
 	if len(p.Grants) > 0 {
 		return Refusal("the change would void grants that have not been signed again; run the command again, with a current version of g2g")

@@ -17,7 +17,7 @@ const copyFraction = 1.0 / 4
 // keepsIDOut reports whether r evicts an ID that is to stay out of the opened branches too. That requires a chain over
 // which its signer had authority, because a copy would give force to any other record. An ID that has joined again
 // elsewhere is left out.
-func (p *planner) keepsIDOut(r pki.Ruling) bool {
+func (p *planner) keepsIDOut(r pki.Revocation) bool {
 	links := p.bySubject[subject{node: r.Node}]
 	evicted := slices.ContainsFunc(links, func(l *link) bool { return evicts(r, l) })
 	return evicted && !slices.ContainsFunc(links, hasAccess)
@@ -29,12 +29,12 @@ func (p *planner) checkCapacityWithCopies() error {
 	if len(p.byID) == 0 {
 		return p.checkCapacity()
 	}
-	rulingsBefore, warningsBefore := slices.Clone(p.Rulings), slices.Clone(p.Warnings)
+	revocationsBefore, warningsBefore := slices.Clone(p.Revocations), slices.Clone(p.Warnings)
 	p.carryByID(p.spaceForCopies())
 	if p.checkCapacity() == nil {
 		return nil
 	}
-	p.Rulings, p.Warnings = rulingsBefore, warningsBefore
+	p.Revocations, p.Warnings = revocationsBefore, warningsBefore
 	p.carryByID(0)
 	return p.checkCapacity()
 }
@@ -42,18 +42,18 @@ func (p *planner) checkCapacityWithCopies() error {
 // carryByID copies the evictions of IDs that have no chain below an opened link, but could join there later. No
 // present access depends on them, so the plan takes as many as fit into space, the newest first, and names the others.
 func (p *planner) carryByID(space float64) {
-	needed := slices.Clone(p.Rulings)
+	needed := slices.Clone(p.Revocations)
 	after := p.after()
 
 	var copied, omitted []string
 	for _, original := range p.byID {
-		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == original.Node }) {
+		if slices.ContainsFunc(p.Revocations, func(r pki.Revocation) bool { return r.Node == original.Node }) {
 			continue // the plan has decided on this ID
 		}
 
-		if len(p.Rulings) <= maxCarried && space >= 1 {
+		if len(p.Revocations) <= maxCarried && space >= 1 {
 			r := p.copyOf(original, after)
-			size := slots(p.asSigned([]pki.Ruling{r}))
+			size := slots(p.asSigned([]pki.Revocation{r}))
 			if size <= space && r.Check() == nil {
 				space -= size
 				p.addCopy(r, original)
@@ -77,7 +77,7 @@ func (p *planner) carryByID(space float64) {
 // spaceForCopies returns how many records carryByID may add. The table must stay below its warning, and the signer
 // within copyFraction.
 func (p *planner) spaceForCopies() float64 {
-	usage, _ := p.rulingUsage(p.Rulings...)
+	usage, _ := p.revocationUsage(p.Revocations...)
 	belowWarning := warnFraction*usage.limit - usage.used - 1
 	return min(belowWarning, copyFraction*usage.limit-float64(usage.bySigner[p.signer]))
 }
@@ -87,9 +87,9 @@ func (p *planner) spaceForCopies() float64 {
 func (p *planner) warnOfCopies() {
 	var names []string
 	for _, s := range p.Existing {
-		own := p.planned(subjectOf(s.Ruling))
-		if s.Out && s.Sealer.ID() == p.req.Peer && own.Out && own.Version == s.Version {
-			names = append(names, p.subjectLabel(s.Ruling))
+		own := p.planned(subjectOf(s.Revocation))
+		if s.Out && s.Signer.ID() == p.req.Peer && own.Out && own.Version == s.Version {
+			names = append(names, p.subjectLabel(s.Revocation))
 		}
 	}
 	if len(names) > 0 {

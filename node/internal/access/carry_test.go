@@ -17,7 +17,7 @@ func TestRetirementKeepsEvictedIDsOut(t *testing.T) {
 	oldToken := w.standing(ops)
 	pod, laptop := w.pod(oldToken, "pod"), w.admit(ops, "laptop", token3)
 	w.do(ops, evict(pod))
-	evictedAt := w.do(ops, evict(laptop)).Rulings[0].Version
+	evictedAt := w.do(ops, evict(laptop)).Revocations[0].Version
 	newToken := w.standing(ops)
 	w.pod(newToken, "good")
 	w.do(ops, Request{Token: oldToken.ID().String()})
@@ -41,8 +41,8 @@ func TestEvictedIDsAreCopiedOnlyForOpenBranches(t *testing.T) {
 	w.pod(token, "pod")
 	w.do(ops, revoke(token))
 	w.do(ops, evict(w.admit(ops, "laptop", token2)))
-	if plan := w.do(root, evictKeepingOthers(ops)); len(plan.Rulings) != 1 {
-		t.Errorf("the retirement signs %d records, want 1", len(plan.Rulings))
+	if plan := w.do(root, evictKeepingOthers(ops)); len(plan.Revocations) != 1 {
+		t.Errorf("the retirement signs %d records, want 1", len(plan.Revocations))
 	}
 	issuer := w.admit(ops, "issuer", token3)
 	w.do(root, vouchFor(issuer))
@@ -82,7 +82,7 @@ func TestEvictionsWithoutAuthorityAreNotCopied(t *testing.T) {
 	w, root, ops, _ := delegation(t)
 	token := w.standing(root)
 	pod := w.pod(token, "pod")
-	w.store(ops, pki.Ruling{Node: pod.ID(), Out: true, Version: pki.Ruling{}.Next(w.Now)})
+	w.store(ops, pki.Revocation{Node: pod.ID(), Out: true, Version: pki.Revocation{}.Next(w.Now)})
 	w.do(root, Request{Token: token.ID().String()})
 	w.do(root, evictKeepingOthers(ops))
 	w.pod(w.standing(root), "pod")

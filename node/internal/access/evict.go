@@ -33,7 +33,7 @@ func (p *planner) evictNode() error {
 	if l := p.current(id); l != nil && l.viaStandingToken() && hasAccess(l.parent) {
 		p.Token = l.token
 	}
-	if err := p.revoke(pki.Ruling{Node: id, Name: p.name(id)}); err != nil {
+	if err := p.revoke(pki.Revocation{Node: id, Name: p.name(id)}); err != nil {
 		return err
 	}
 	return p.checkAccessEnds("evict", links)
@@ -108,20 +108,20 @@ func (n *Network) findToken(req Request) (pki.TokenID, error) {
 // describeToken returns the starting point for a revocation record about a token: the signer's own record, or else a
 // record that the signer can trust, or else one with only the token's ID. It fails unless the signer has authority over
 // the token.
-func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
+func (p *planner) describeToken(id pki.TokenID) (pki.Revocation, error) {
 	var statements []records.SignedRevocation
 	for _, n := range p.Nominations {
 		if n.TokenID() == id {
-			statements = append(statements, records.SignedRevocation{Ruling: pki.Ruling{Sealer: n.Nominator, Token: id, Name: n.Label}})
+			statements = append(statements, records.SignedRevocation{Revocation: pki.Revocation{Signer: n.Nominator, Token: id, Name: n.Label}})
 		}
 	}
 	statements = append(statements, p.about[subject{token: id}]...)
 
 	trustedIndex := slices.IndexFunc(statements, func(s records.SignedRevocation) bool {
-		if p.signer == p.Founder || s.Sealer == p.signer {
+		if p.signer == p.Founder || s.Signer == p.signer {
 			return true
 		}
-		issuer := p.current(s.Sealer.ID())
+		issuer := p.current(s.Signer.ID())
 		return issuer != nil && p.hasAuthority(p.signer, issuer)
 	})
 
@@ -132,27 +132,27 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 	if len(links) > 0 {
 		authorized = slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) })
 		where = p.whereToRun(links[0])
-	} else if issuer := p.current(statements[len(statements)-1].Sealer.ID()); issuer != nil {
+	} else if issuer := p.current(statements[len(statements)-1].Signer.ID()); issuer != nil {
 		// The placeholder link stands for a member of the token, so that the issuer itself is named too.
 		where = p.whereToRun(&link{parent: issuer})
 	}
 
 	switch own := p.held(p.signer, subject{token: id}); {
 	case !authorized:
-		return pki.Ruling{}, fmt.Errorf("evict token %s: the token's issuer %w%s", id, ErrNotAbove, where)
+		return pki.Revocation{}, fmt.Errorf("evict token %s: the token's issuer %w%s", id, ErrNotAbove, where)
 	case own.Version != 0:
 		return own, nil
 	case trustedIndex < 0:
-		return pki.Ruling{Token: id}, nil
+		return pki.Revocation{Token: id}, nil
 	}
 
-	r := statements[trustedIndex].Ruling
+	r := statements[trustedIndex].Revocation
 	r.Until = 0 // another member must not decide when this record is discarded
 	return r, nil
 }
 
 // revoke adds the record that evicts the subject of r.
-func (p *planner) revoke(r pki.Ruling) error {
+func (p *planner) revoke(r pki.Revocation) error {
 	held := p.held(p.signer, subjectOf(r))
 	r.Out = true
 	r.Reason = p.req.Reason

@@ -49,14 +49,14 @@ func pinsOf(links []*link) []pki.ChainPin {
 }
 
 // isStanding reports whether r is about a standing token. Only the records of such tokens state a mode.
-func (n *Network) isStanding(r pki.Ruling) bool {
+func (n *Network) isStanding(r pki.Revocation) bool {
 	return r.Mode != 0 || slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool { return l.standing })
 }
 
 // exempt returns r with the given kept list, in which the pins that are also in vouches override other signers. Kept
 // members of a standing token retain their expiry, unless r comes from an earlier version of g2g and has already made
 // them permanent.
-func (p *planner) exempt(r pki.Ruling, pins, vouches []pki.ChainPin) pki.Ruling {
+func (p *planner) exempt(r pki.Revocation, pins, vouches []pki.ChainPin) pki.Revocation {
 	switch {
 	case len(pins) == 0:
 		r.KeepsExpiry = false
@@ -80,7 +80,7 @@ func (p *planner) exempt(r pki.Ruling, pins, vouches []pki.ChainPin) pki.Ruling 
 }
 
 // maxKept returns how many chains a record about the subject of r can exempt.
-func (p *planner) maxKept(r pki.Ruling) int {
+func (p *planner) maxKept(r pki.Revocation) int {
 	limit := pki.MaxKept
 	if p.isStanding(r) {
 		limit-- // for the marker of KeepsExpiry
@@ -93,7 +93,7 @@ func (p *planner) maxKept(r pki.Ruling) int {
 
 // outranksAnother reports whether a descendant of the plan's signer could evict the subject of r too. None can if the
 // signer has itself admitted the member or issued the token.
-func (p *planner) outranksAnother(r pki.Ruling) bool {
+func (p *planner) outranksAnother(r pki.Revocation) bool {
 	links := p.bySubject[subjectOf(r)]
 	return len(links) == 0 || slices.ContainsFunc(links, func(l *link) bool {
 		return p.hasAuthority(p.signer, l) && l.Chain.Nominator() != p.signer.ID()
@@ -102,13 +102,13 @@ func (p *planner) outranksAnother(r pki.Ruling) bool {
 
 // chooseKept returns the kept list for the eviction r. The argument previous is the kept list of the record that r
 // replaces. It fails if more members are to be kept than a record can hold.
-func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.ChainPin, error) {
+func (p *planner) chooseKept(r pki.Revocation, previous []pki.ChainPin) ([]pki.ChainPin, error) {
 	eligible := hasAccess
 	if p.req.Reinstate {
 		// Verify the members as if the target had evicted nobody, and the signer had not evicted the target before.
-		set := p.without(func(other pki.Ruling) bool {
-			byTarget := other.Sealer.ID() == r.Node
-			earlierVersion := other.Sealer == p.signer && subjectOf(other) == subjectOf(r)
+		set := p.without(func(other pki.Revocation) bool {
+			byTarget := other.Signer.ID() == r.Node
+			earlierVersion := other.Signer == p.signer && subjectOf(other) == subjectOf(r)
 			return byTarget || earlierVersion
 		})
 		eligible = func(l *link) bool { return p.allows(set, l) }

@@ -21,7 +21,7 @@ type removal struct {
 	req     Request
 	text    string
 	records []records.SignedRevocation
-	evicts  map[*member]pki.Ruling // with the record that decides
+	evicts  map[*member]pki.Revocation // with the record that decides
 }
 
 // randomRemoval returns a removal that succeeds in the present state.
@@ -45,7 +45,7 @@ func (w *world) carryOutAlone(rem *removal) {
 	start := slices.Clone(w.Existing)
 	before := w.evictions()
 	plan := w.do(rem.signer, rem.req)
-	rem.records = slices.Clone(w.Existing[:len(plan.Rulings)])
+	rem.records = slices.Clone(w.Existing[:len(plan.Revocations)])
 	rem.evicts = w.evictions()
 	for m := range before {
 		delete(rem.evicts, m)
@@ -54,13 +54,13 @@ func (w *world) carryOutAlone(rem *removal) {
 }
 
 // evictions returns the evicted members, each with the record that decides.
-func (w *world) evictions() map[*member]pki.Ruling {
+func (w *world) evictions() map[*member]pki.Revocation {
 	set := New(w.Facts).with()
-	evicted := map[*member]pki.Ruling{}
+	evicted := map[*member]pki.Revocation{}
 	for _, m := range w.members {
 		_, err := set.Judge(m.chain)
 		if eviction, ok := errors.AsType[*pki.Eviction](err); ok {
-			evicted[m] = eviction.Ruling
+			evicted[m] = eviction.Revocation
 		}
 	}
 	return evicted
@@ -85,13 +85,13 @@ func (w *world) checkMerged(rem *removal) (checked int, problem string) {
 			checked++
 			continue
 		}
-		if n.held(record.Sealer, subjectOf(record)).Version != record.Version {
+		if n.held(record.Signer, subjectOf(record)).Version != record.Version {
 			continue
 		}
-		if signer := n.current(record.Sealer.ID()); signer == nil || hasAccess(signer) {
+		if signer := n.current(record.Signer.ID()); signer == nil || hasAccess(signer) {
 			return checked, fmt.Sprintf("%s has access, although %s", m.name, rem.text)
 		}
-		isVoid := func(v Verdict) bool { return sameAs(record)(v.Ruling) && v.Status == Void }
+		isVoid := func(v Verdict) bool { return sameAs(record)(v.Revocation) && v.Status == Void }
 		if len(n.UndoneRemovals()) == 0 && !slices.ContainsFunc(n.Audit().Verdicts, isVoid) {
 			return checked, fmt.Sprintf("%s has access, and nothing reports that %s", m.name, rem.text)
 		}

@@ -183,7 +183,7 @@ func (w *world) checkAudit() (problem string) {
 				return m.name + " is listed as evicted, but has access"
 			}
 		}
-		if name := w.escapesToken(v.Ruling); name != "" {
+		if name := w.escapesToken(v.Revocation); name != "" {
 			return fmt.Sprintf("token %s is listed as evicted with %s, which has access", v.Token, name)
 		}
 		if admits[v.Token] {
@@ -194,8 +194,8 @@ func (w *world) checkAudit() (problem string) {
 }
 
 // escapesToken names a member that has access although r evicts it with its token, or returns "".
-func (w *world) escapesToken(r pki.Ruling) string {
-	alone := pki.NewRulings([]pki.Ruling{r})
+func (w *world) escapesToken(r pki.Revocation) string {
+	alone := pki.NewRevocations([]pki.Revocation{r})
 	for _, m := range w.members {
 		if _, err := alone.Judge(m.chain); err == nil || r.Token.IsZero() {
 			continue

@@ -40,7 +40,7 @@ type subject struct {
 	token pki.TokenID
 }
 
-func subjectOf(r pki.Ruling) subject { return subject{r.Node, r.Token} }
+func subjectOf(r pki.Revocation) subject { return subject{r.Node, r.Token} }
 
 // A link is a node of the admission tree: the admission of a member or of a standing token.
 type link struct {
@@ -98,7 +98,7 @@ func New(f Facts) *Network {
 		l.Admission = l.Merge(r)
 	}
 	for _, s := range f.Existing {
-		n.about[subjectOf(s.Ruling)] = append(n.about[subjectOf(s.Ruling)], s)
+		n.about[subjectOf(s.Revocation)] = append(n.about[subjectOf(s.Revocation)], s)
 		if !s.Chain.IsZero() {
 			n.insert(s.Chain)
 		}
@@ -141,53 +141,53 @@ func (n *Network) insert(c pki.Chain) *link {
 }
 
 // verify returns when the membership of l expires under the given records, and an error if l is evicted or has expired.
-func (n *Network) verify(set *pki.Rulings, l *link) (ends int64, err error) {
+func (n *Network) verify(set *pki.Revocations, l *link) (ends int64, err error) {
 	if ends, err = set.Judge(l.Chain); err == nil {
 		err = pki.Over(ends, n.Now)
 	}
 	return ends, err
 }
 
-func (n *Network) allows(set *pki.Rulings, l *link) bool {
+func (n *Network) allows(set *pki.Revocations, l *link) bool {
 	_, err := n.verify(set, l)
 	return err == nil
 }
 
 // with returns the revocation records in effect once the given ones have been added.
-func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
-	return pki.NewRulings(n.allRecords(added))
+func (n *Network) with(added ...pki.Revocation) *pki.Revocations {
+	return pki.NewRevocations(n.allRecords(added))
 }
 
 // without is like with, but leaves out the existing records for which omit is true.
-func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
-	return pki.NewRulings(n.records(omit, added))
+func (n *Network) without(omit func(pki.Revocation) bool, added ...pki.Revocation) *pki.Revocations {
+	return pki.NewRevocations(n.records(omit, added))
 }
 
 // allRecords returns the added records, followed by the existing ones that they do not replace.
-func (n *Network) allRecords(added []pki.Ruling) []pki.Ruling {
-	return n.records(func(pki.Ruling) bool { return false }, added)
+func (n *Network) allRecords(added []pki.Revocation) []pki.Revocation {
+	return n.records(func(pki.Revocation) bool { return false }, added)
 }
 
 // records returns the added records, followed by the existing ones that they do not replace and that omit does not
 // match.
-func (n *Network) records(omit func(pki.Ruling) bool, added []pki.Ruling) []pki.Ruling {
+func (n *Network) records(omit func(pki.Revocation) bool, added []pki.Revocation) []pki.Revocation {
 	list := slices.Clone(added)
 	for _, s := range n.Existing {
-		if !omit(s.Ruling) && !slices.ContainsFunc(added, sameAs(s.Ruling)) {
-			list = append(list, s.Ruling)
+		if !omit(s.Revocation) && !slices.ContainsFunc(added, sameAs(s.Revocation)) {
+			list = append(list, s.Revocation)
 		}
 	}
 	return list
 }
 
 // sameAs returns a test for the records that have the signer and subject of r.
-func sameAs(r pki.Ruling) func(pki.Ruling) bool {
-	return func(other pki.Ruling) bool { return other.Sealer == r.Sealer && subjectOf(other) == subjectOf(r) }
+func sameAs(r pki.Revocation) func(pki.Revocation) bool {
+	return func(other pki.Revocation) bool { return other.Signer == r.Signer && subjectOf(other) == subjectOf(r) }
 }
 
 // held returns a signer's record about a subject, or the zero record.
-func (n *Network) held(signer pki.Key, s subject) pki.Ruling {
-	return lists.Find(n.about[s], func(r records.SignedRevocation) bool { return r.Sealer == signer }).Ruling
+func (n *Network) held(signer pki.Key, s subject) pki.Revocation {
+	return lists.Find(n.about[s], func(r records.SignedRevocation) bool { return r.Signer == signer }).Revocation
 }
 
 // hasAuthority reports whether the records of signer apply to l.
@@ -266,7 +266,7 @@ func (n *Network) linkLabel(l *link) string {
 }
 
 // subjectLabel names the subject of a record.
-func (n *Network) subjectLabel(r pki.Ruling) string {
+func (n *Network) subjectLabel(r pki.Revocation) string {
 	if r.Node.IsZero() {
 		return "token " + r.Token.String()
 	}

@@ -16,7 +16,7 @@ import (
 
 // vouchesOf returns the entries of r that count as vouches. In an older record, only the entries of the evicted node
 // itself do, because g2g evict never keeps its target.
-func (n *Network) vouchesOf(r pki.Ruling) []pki.ChainPin {
+func (n *Network) vouchesOf(r pki.Revocation) []pki.ChainPin {
 	if r.Confined {
 		return slices.Clone(r.Kept[:r.Vouched])
 	}
@@ -32,7 +32,7 @@ func (n *Network) vouchedSince(s records.SignedRevocation) func(*link) bool {
 	return func(l *link) bool {
 		return signer != nil && slices.ContainsFunc(n.Existing, func(other records.SignedRevocation) bool {
 			vouches := slices.Contains(other.Kept[:other.Vouched], l.Chain.Pin())
-			return vouches && other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
+			return vouches && other.Version > s.Version && n.hasAuthority(other.Signer, signer)
 		})
 	}
 }
@@ -40,15 +40,15 @@ func (n *Network) vouchedSince(s records.SignedRevocation) func(*link) bool {
 // inheritVouches returns the pins that the signer's record must vouch for if it takes the place of the given ones.
 // Those are the signer's own vouches, and the chains whose present access depends on an override. Another signer's
 // remaining vouches become keeps, because they would override more signers at this one's rank.
-func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin) {
-	var withoutVouches []pki.Ruling
+func (p *planner) inheritVouches(replaced ...pki.Revocation) (vouches []pki.ChainPin) {
+	var withoutVouches []pki.Revocation
 	for _, r := range replaced {
-		if r.Sealer == p.signer {
+		if r.Signer == p.signer {
 			vouches = append(vouches, p.vouchesOf(r)...)
 		}
 
 		// A planned record has no part in the present access, but the version that it replaces may have.
-		existing := p.held(r.Sealer, subjectOf(r))
+		existing := p.held(r.Signer, subjectOf(r))
 		overriding := existing.Kept
 		if existing.Confined {
 			overriding = existing.Kept[:existing.Vouched]
@@ -83,24 +83,24 @@ func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin
 }
 
 // onlyKeeping returns r with all of its entries turned into keeps.
-func onlyKeeping(r pki.Ruling) pki.Ruling {
+func onlyKeeping(r pki.Revocation) pki.Revocation {
 	r.Confined = true
 	r.Vouched = 0
 	return r
 }
 
 // lowerSignerEvicts reports whether a member below the signer of r evicts the same subject without exempting a pin.
-func (n *Network) lowerSignerEvicts(r pki.Ruling, pin pki.ChainPin) bool {
+func (n *Network) lowerSignerEvicts(r pki.Revocation, pin pki.ChainPin) bool {
 	return slices.ContainsFunc(n.about[subjectOf(r)], func(lower records.SignedRevocation) bool {
 		signer := n.byChain[lower.Chain.Hash()]
 		inForce := lower.Out && signer != nil && hasAccess(signer)
-		return inForce && n.hasAuthority(r.Sealer, signer) && !slices.Contains(lower.Kept, pin)
+		return inForce && n.hasAuthority(r.Signer, signer) && !slices.Contains(lower.Kept, pin)
 	})
 }
 
 // withOlderKeepsConfined is like with, but the older records override only where they are known to vouch.
-func (n *Network) withOlderKeepsConfined(added ...pki.Ruling) *pki.Rulings {
-	return pki.NewRulings(lists.Map(n.allRecords(added), func(r pki.Ruling) pki.Ruling {
+func (n *Network) withOlderKeepsConfined(added ...pki.Revocation) *pki.Revocations {
+	return pki.NewRevocations(lists.Map(n.allRecords(added), func(r pki.Revocation) pki.Revocation {
 		if !r.Confined {
 			vouches := n.vouchesOf(r)
 			r.Kept = append(vouches, r.Kept...)
@@ -114,16 +114,16 @@ func (n *Network) withOlderKeepsConfined(added ...pki.Ruling) *pki.Rulings {
 // An override is a member or a standing token that has access in spite of an eviction.
 type override struct {
 	*link
-	eviction pki.Ruling
+	eviction pki.Revocation
 }
 
 // overrides returns the members and standing tokens that the lenient set allows and the strict one evicts.
-func (n *Network) overrides(lenient, strict *pki.Rulings) (found []override) {
+func (n *Network) overrides(lenient, strict *pki.Revocations) (found []override) {
 	for _, l := range n.links {
 		_, err := strict.Judge(l.Chain)
 		eviction, evicted := errors.AsType[*pki.Eviction](err)
 		if evicted && n.allows(lenient, l) && (l.standing || n.isCurrent(l)) {
-			found = append(found, override{l, eviction.Ruling})
+			found = append(found, override{l, eviction.Revocation})
 		}
 	}
 	return found
@@ -132,7 +132,7 @@ func (n *Network) overrides(lenient, strict *pki.Rulings) (found []override) {
 // listOverrides names the first few overrides, each with the signer of its eviction.
 func (n *Network) listOverrides(list []override) string {
 	return listFirst(lists.Map(list, func(o override) string {
-		return fmt.Sprintf("%s (evicted by %s)", n.linkLabel(o.link), n.label(o.eviction.Sealer.ID()))
+		return fmt.Sprintf("%s (evicted by %s)", n.linkLabel(o.link), n.label(o.eviction.Signer.ID()))
 	}))
 }
 
@@ -140,9 +140,9 @@ func (n *Network) listOverrides(list []override) string {
 // Without the authority for that, it changes nothing.
 func (p *planner) confirmOlderKeep(l *link) {
 	for range 2 * pki.MaxDepth { // as in reinstate
-		_, err := p.withOlderKeepsConfined(p.Rulings...).Judge(l.Chain)
+		_, err := p.withOlderKeepsConfined(p.Revocations...).Judge(l.Chain)
 		eviction, evicted := errors.AsType[*pki.Eviction](err)
-		if !evicted || p.override(eviction.Ruling, l, p.after()) != nil {
+		if !evicted || p.override(eviction.Revocation, l, p.after()) != nil {
 			return
 		}
 	}
@@ -150,17 +150,17 @@ func (p *planner) confirmOlderKeep(l *link) {
 
 // warnOfInheritedVouches names the members for which the plan newly vouches only to preserve their access.
 func (p *planner) warnOfInheritedVouches() {
-	if !slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Vouched > 0 }) {
+	if !slices.ContainsFunc(p.Revocations, func(r pki.Revocation) bool { return r.Vouched > 0 }) {
 		return
 	}
 	var intended []pki.ChainPin
 	if p.req.Vouch {
 		intended = pinsOf(p.bySubject[subject{node: p.req.Peer}])
 	}
-	for _, r := range p.Rulings {
+	for _, r := range p.Revocations {
 		intended = append(intended, p.vouchesOf(p.held(p.signer, subjectOf(r)))...)
 	}
-	inherited := lists.Filter(p.overrides(p.after(), p.with(lists.Map(p.Rulings, onlyKeeping)...)), func(o override) bool {
+	inherited := lists.Filter(p.overrides(p.after(), p.with(lists.Map(p.Revocations, onlyKeeping)...)), func(o override) bool {
 		for above := o.link; above != nil; above = above.parent {
 			if slices.Contains(intended, above.Chain.Pin()) {
 				return false

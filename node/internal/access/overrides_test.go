@@ -15,7 +15,7 @@ import (
 // signAsOlderVersion replaces a signer's records with those that version 0.5 signs, in which every keep is a vouch.
 func (w *world) signAsOlderVersion(signer *member) {
 	for i, s := range w.Existing {
-		if s.Sealer == w.keyOf(signer) {
+		if s.Signer == w.keyOf(signer) {
 			w.Existing[i].Confined = false
 			w.Existing[i].Vouched = 0
 		}
@@ -33,7 +33,7 @@ func (w *world) wantStatuses(signer *member, want ...Status) {
 	w.t.Helper()
 	var got []Status
 	for _, v := range New(w.Facts).Audit().Verdicts {
-		if v.Out && v.Sealer == w.keyOf(signer) {
+		if v.Out && v.Signer == w.keyOf(signer) {
 			got = append(got, v.Status)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRetirementCopiesAnEvictionThatAKeepDoesNotCover(t *testing.T) {
 		w.pod(token, "pod")
 		absent := w.newcomer(token)
 		w.partitioned(func() { w.do(ops, Request{Token: token.ID().String()}) }, func() {
-			r := w.do(root, revoke(token)).Rulings[0]
+			r := w.do(root, revoke(token)).Revocations[0]
 			r.Kept = append(r.Kept, absent.Pin())
 			w.store(root, r)
 		})
@@ -182,7 +182,7 @@ func TestMarkerTakesAPlaceOnlyIfItMatters(t *testing.T) {
 		t.Errorf("revocation by the issuer's ancestor: got %v, want an error that names the limit", err)
 	}
 	plan := testutil.Must(w.try(ops, revoke(token)))
-	if got := len(plan.Rulings[0].Kept); got != pki.MaxKept-1 {
+	if got := len(plan.Revocations[0].Kept); got != pki.MaxKept-1 {
 		t.Errorf("the issuer keeps %d members, want %d", got, pki.MaxKept-1)
 	}
 }
@@ -207,9 +207,9 @@ func TestCopiedVouchOverridesNoHigherSigner(t *testing.T) {
 func TestUnknownMemberKeepsOlderVouch(t *testing.T) {
 	w, root, ops, _ := delegation(t)
 	token := w.standing(ops)
-	r := w.do(ops, revoke(token)).Rulings[0]
+	r := w.do(ops, revoke(token)).Revocations[0]
 	absent := w.newcomer(token)
-	w.store(root, pki.Ruling{Token: r.Token, Out: true, Version: r.Version + 1, Mode: r.Mode, KeepsExpiry: true, Kept: []pki.ChainPin{absent.Pin()}})
+	w.store(root, pki.Revocation{Token: r.Token, Out: true, Version: r.Version + 1, Mode: r.Mode, KeepsExpiry: true, Kept: []pki.ChainPin{absent.Pin()}})
 	w.do(founderKey, evictKeepingOthers(root))
 	if _, ok := w.verify(absent); !ok {
 		t.Error("the absent member is evicted, want it to keep its access")

@@ -57,9 +57,9 @@ type Request struct {
 
 // A Plan holds the revocation records that a request needs, and their effect.
 type Plan struct {
-	// Rulings are the records to sign. The last one is about the target. There are none if nothing
+	// Revocations are the records to sign. The last one is about the target. There are none if nothing
 	// needs to change.
-	Rulings []pki.Ruling
+	Revocations []pki.Revocation
 
 	// Grants are to be signed too, and before those records.
 	Grants  []Grant
@@ -93,7 +93,7 @@ type planner struct {
 	req    Request
 
 	// byID holds the evictions that carryOver has left to carryByID.
-	byID []pki.Ruling
+	byID []pki.Revocation
 }
 
 // Plan returns what signer must sign to carry out a request. It changes nothing.
@@ -115,13 +115,13 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 		return Plan{}, err
 	}
 
-	for _, r := range p.Rulings {
+	for _, r := range p.Revocations {
 		if err := n.checkRecord(r); err != nil {
 			return Plan{}, err
 		}
 	}
 	if !req.Vouch && !req.Reinstate {
-		if err := n.CheckNoGain(p.Rulings); err != nil {
+		if err := n.CheckNoGain(p.Revocations); err != nil {
 			return Plan{}, err
 		}
 	}
@@ -145,7 +145,7 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 }
 
 // checkRecord returns an error if a planned record is not valid.
-func (n *Network) checkRecord(r pki.Ruling) error {
+func (n *Network) checkRecord(r pki.Revocation) error {
 	err := r.Check()
 	if err != nil && len(r.Kept) >= pki.MaxKept-1 {
 		return fmt.Errorf("the record about %s: %w; first evict one of the members that it keeps", n.subjectLabel(r), err)
@@ -154,11 +154,11 @@ func (n *Network) checkRecord(r pki.Ruling) error {
 }
 
 // add appends a record to the plan as the signer's next version, in place of any planned record about its subject.
-func (p *planner) add(r pki.Ruling) { p.addDated(r, p.Now) }
+func (p *planner) add(r pki.Revocation) { p.addDated(r, p.Now) }
 
 // addDated is like add, but dates the record at the given time, if that is not too early for a new version.
-func (p *planner) addDated(r pki.Ruling, at time.Time) {
-	r.Sealer, r.Version = p.signer, p.version(subjectOf(r), at)
+func (p *planner) addDated(r pki.Revocation, at time.Time) {
+	r.Signer, r.Version = p.signer, p.version(subjectOf(r), at)
 	if r.Out && r.Token.IsZero() {
 		r.Joins = 0
 	}
@@ -166,16 +166,16 @@ func (p *planner) addDated(r pki.Ruling, at time.Time) {
 }
 
 // moveToEnd makes the given records the last of the plan, in place of any others about their subjects.
-func (p *planner) moveToEnd(records ...pki.Ruling) {
+func (p *planner) moveToEnd(records ...pki.Revocation) {
 	for _, r := range records {
-		p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
+		p.Revocations = append(slices.DeleteFunc(p.Revocations, sameAs(r)), r)
 	}
 }
 
 // planned returns the record about s that the signer has once the plan is carried out, or the zero record.
-func (p *planner) planned(s subject) pki.Ruling {
-	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == s }); i >= 0 {
-		return p.Rulings[i]
+func (p *planner) planned(s subject) pki.Revocation {
+	if i := slices.IndexFunc(p.Revocations, func(r pki.Revocation) bool { return subjectOf(r) == s }); i >= 0 {
+		return p.Revocations[i]
 	}
 	return p.held(p.signer, s)
 }
@@ -187,7 +187,7 @@ func (p *planner) version(s subject, at time.Time) uint64 {
 	// A vouch for the signer discards the records that are dated before it; see discardUnseen. If the signer's clock
 	// is behind that of the voucher, the new record must still come after the vouch.
 	for _, vouch := range p.about[subject{node: p.signer.ID()}] {
-		if !vouch.Out && vouch.Joins != 0 && signer != nil && p.hasAuthority(vouch.Sealer, signer) {
+		if !vouch.Out && vouch.Joins != 0 && signer != nil && p.hasAuthority(vouch.Signer, signer) {
 			version = max(version, vouch.Version)
 		}
 	}
@@ -195,14 +195,14 @@ func (p *planner) version(s subject, at time.Time) uint64 {
 }
 
 // after returns the revocation records in effect once the plan is carried out.
-func (p *planner) after() *pki.Rulings { return p.with(p.Rulings...) }
+func (p *planner) after() *pki.Revocations { return p.with(p.Revocations...) }
 
 func (p *planner) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
 }
 
 // CheckNoGain returns an error if the records would give access to a known member or token.
-func (n *Network) CheckNoGain(records []pki.Ruling) error {
+func (n *Network) CheckNoGain(records []pki.Revocation) error {
 	after := n.with(records...)
 	for _, l := range n.links {
 		if l.denied != nil && n.allows(after, l) {
@@ -215,8 +215,8 @@ func (n *Network) CheckNoGain(records []pki.Ruling) error {
 // listMembers fills in Plan.Members by verifying every known member before and after the plan.
 func (p *planner) listMembers() {
 	inTargetSubtree := map[*link]bool{}
-	if p.req.KeepOthers && len(p.Rulings) > 0 {
-		for _, target := range p.bySubject[subjectOf(p.Rulings[len(p.Rulings)-1])] {
+	if p.req.KeepOthers && len(p.Revocations) > 0 {
+		for _, target := range p.bySubject[subjectOf(p.Revocations[len(p.Revocations)-1])] {
 			for l := range target.subtree() {
 				inTargetSubtree[l] = true
 			}
@@ -224,7 +224,7 @@ func (p *planner) listMembers() {
 	}
 
 	after := p.after()
-	history := p.historyWith(p.Rulings...)
+	history := p.historyWith(p.Revocations...)
 	grants := p.rolesAfter()
 	for _, l := range p.links {
 		ends, err := p.verify(after, l)
@@ -317,8 +317,8 @@ func (n *Network) Scope(req Request) []uint64 {
 
 	// The records of the target, and of its evicted ancestors, may be signed again. That affects their subjects too.
 	for _, s := range n.Existing {
-		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {
-			include(subjectOf(s.Ruling))
+		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Signer.ID()) {
+			include(subjectOf(s.Revocation))
 		}
 	}
 	return scope

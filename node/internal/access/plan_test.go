@@ -41,7 +41,7 @@ func TestAnnouncingATokenGivesNoAuthority(t *testing.T) {
 	w, root := newWorld(t)
 	token, b := w.standing(root), w.admit(root, "b", token1)
 	w.pod(token, "pod")
-	w.store(b, pki.Ruling{Token: token.ID(), Version: 1, Mode: pki.Server})
+	w.store(b, pki.Revocation{Token: token.ID(), Version: 1, Mode: pki.Server})
 	if _, err := w.try(b, revoke(token)); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("revocation by a member that did not issue the token: got %v, want ErrNotAbove", err)
 	}
@@ -100,7 +100,7 @@ func TestCarriedRecordsSpareOtherBranches(t *testing.T) {
 	forged := w.admit(w.admit(rogue, "accomplice", token1), "victim", token1)
 	w.do(rogue, evict(forged))
 	w.admit(root, "victim", token2)
-	w.store(rogue, pki.Ruling{Node: w.admit(root, "other", token3).ID(), Out: true, Version: 1})
+	w.store(rogue, pki.Revocation{Node: w.admit(root, "other", token3).ID(), Out: true, Version: 1})
 	w.do(root, evictKeepingOthers(rogue))
 	w.wantAccess("root", "accomplice", "victim", "other")
 }
@@ -112,13 +112,13 @@ func TestCarriedRecordsAreLimited(t *testing.T) {
 	rogue := w.admit(root, "rogue", token1)
 	w.admit(rogue, "kept", token1)
 	for i := range maxCarried + 1 {
-		w.store(rogue, pki.Ruling{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1})
+		w.store(rogue, pki.Revocation{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1})
 	}
 	if _, err := w.try(root, evictKeepingOthers(rogue)); err == nil {
 		t.Error("a flood of records was signed again")
 	}
-	if plan := w.do(root, Request{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}); len(plan.Rulings) != 1 {
-		t.Errorf("the plan has %d records, want 1", len(plan.Rulings))
+	if plan := w.do(root, Request{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}); len(plan.Revocations) != 1 {
+		t.Errorf("the plan has %d records, want 1", len(plan.Revocations))
 	}
 }
 
@@ -132,8 +132,8 @@ func TestIncompleteSetOfRecordsIsRefused(t *testing.T) {
 	n := New(w.Facts)
 	plan, err := n.Plan(w.Founder, evictKeepingOthers(b))
 	// The first record is the carried eviction of stolen. Without it, keeping c would restore stolen.
-	if err != nil || n.CheckNoGain(plan.Rulings) != nil || n.CheckNoGain(plan.Rulings[1:]) == nil {
-		t.Errorf("want a plan that passes CheckNoGain only when complete, got error %v and records %+v", err, plan.Rulings)
+	if err != nil || n.CheckNoGain(plan.Revocations) != nil || n.CheckNoGain(plan.Revocations[1:]) == nil {
+		t.Errorf("want a plan that passes CheckNoGain only when complete, got error %v and records %+v", err, plan.Revocations)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestNewestChainCounts(t *testing.T) {
 // A vouch for a member that is not evicted needs no record.
 func TestVouchForAMemberChangesNothing(t *testing.T) {
 	w, root := newWorld(t)
-	if plan := w.do(root, vouchFor(w.admit(root, "b", token1))); len(plan.Rulings) > 0 {
+	if plan := w.do(root, vouchFor(w.admit(root, "b", token1))); len(plan.Revocations) > 0 {
 		t.Errorf("got plan %+v, want no records", plan)
 	}
 }

@@ -30,7 +30,7 @@ func (n *Network) EndOf(id pki.ID) End {
 	}
 
 	at := n.EvictedAt(id)
-	byRoot := func(s records.SignedRevocation) bool { return s.Out && n.isRootOrFounder(s.Sealer) }
+	byRoot := func(s records.SignedRevocation) bool { return s.Out && n.isRootOrFounder(s.Signer) }
 	hasProof := l != nil || slices.ContainsFunc(n.about[subject{node: id}], byRoot)
 	return End{At: at, Proven: hasProof && !at.IsZero()}
 }

@@ -11,13 +11,13 @@ import (
 )
 
 // historyWith returns the eviction history that allow lists consult, once the given records have been added.
-func (n *Network) historyWith(added ...pki.Ruling) *allow.History {
+func (n *Network) historyWith(added ...pki.Revocation) *allow.History {
 	return n.historyOf(n.allRecords(added))
 }
 
 // historyOf returns the eviction history for the given records. It holds only members with several chains, because no
 // other member can have joined again.
-func (n *Network) historyOf(records []pki.Ruling) *allow.History {
+func (n *Network) historyOf(records []pki.Revocation) *allow.History {
 	h := allow.NewHistory(records)
 	for _, l := range n.links {
 		if l.Used() && len(n.bySubject[subject{node: l.id}]) > 1 {
@@ -39,8 +39,8 @@ func refusalEnds(before, after *allow.History, l *link) bool {
 // That happens when the record about its former ancestor or token is signed again, because the member
 // then seems to have moved before the eviction. The new record exempts the chains that are valid.
 func (p *planner) keepRefusals() error {
-	after, history := p.after(), p.historyWith(p.Rulings...)
-	planned := slices.Clone(p.Rulings)
+	after, history := p.after(), p.historyWith(p.Revocations...)
+	planned := slices.Clone(p.Revocations)
 	for _, l := range p.links {
 		if !refusalEnds(p.history, history, l) || !p.allows(after, l) {
 			continue
@@ -49,10 +49,10 @@ func (p *planner) keepRefusals() error {
 		if !slices.ContainsFunc(p.history.Evaded(l.Chain), staysEvicted) {
 			continue
 		}
-		if len(p.Rulings) > maxCarried {
+		if len(p.Revocations) > maxCarried {
 			return fmt.Errorf("more than %d evicted members have joined again and would regain access; evict them first", maxCarried)
 		}
-		r := p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) })
+		r := p.takeOver(pki.Revocation{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) })
 		// The record is dated like the original eviction, so that allow-list entries of the form ID@TIME stay valid.
 		p.addDated(r, time.UnixMilli(p.history.EvictedAt(l.id, l.Chain)))
 	}
@@ -62,7 +62,7 @@ func (p *planner) keepRefusals() error {
 
 // warnOfLists names the members whose standing in allow lists differs from what their action suggests.
 func (p *planner) warnOfLists() {
-	after, history := p.after(), p.historyWith(p.Rulings...)
+	after, history := p.after(), p.historyWith(p.Revocations...)
 	var refusedNames, noLongerRefused []string
 	for _, l := range p.links {
 		if !p.isCurrent(l) || !p.allows(after, l) {
@@ -78,7 +78,7 @@ func (p *planner) warnOfLists() {
 
 		// The target may have evicted a member outside its own branch. That record ends with the target.
 		targetsRecord := p.held(p.keyOf(p.req.Peer), subject{node: l.id})
-		if targetsRecord.Out && p.req.KeepOthers && l.ancestor(targetsRecord.Sealer) == nil && !refused(history, l) {
+		if targetsRecord.Out && p.req.KeepOthers && l.ancestor(targetsRecord.Signer) == nil && !refused(history, l) {
 			noLongerRefused = append(noLongerRefused, p.label(l.id))
 		}
 	}

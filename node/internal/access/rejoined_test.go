@@ -17,9 +17,9 @@ import (
 // passesLists reports, for each member, whether it passes an allow list that names it, on a node that saw every
 // admission.
 func (w *world) passesLists() (passes []bool) {
-	var records []pki.Ruling
+	var records []pki.Revocation
 	for _, s := range w.Existing {
-		records = append(records, s.Ruling)
+		records = append(records, s.Revocation)
 	}
 	history := allow.NewHistory(records)
 	for _, r := range w.Admissions {
@@ -90,7 +90,7 @@ func (w *world) checkLists(signer *member, req Request, evicted map[*member]bool
 		// A pod that is evicted only with its token or an ancestor may recover by loading another token.
 		if _, stays := w.verify(m.chain); action == Evict && (!pod || m.ID() == req.Peer) {
 			evicted[m] = true
-		} else if action == Reinstate || !stays && (req.Vouch || req.Reinstate) && len(plan.Rulings) > 0 {
+		} else if action == Reinstate || !stays && (req.Vouch || req.Reinstate) && len(plan.Revocations) > 0 {
 			evicted[m] = false // an earlier chain of a non-member may have become valid
 		}
 		warned := slices.ContainsFunc(plan.Warnings, func(s string) bool { return slices.Contains(strings.FieldsFunc(s, isSeparator), m.name) })
@@ -118,7 +118,7 @@ func TestEvictionOfAChainThatWasNeverUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Admissions = append(w.Admissions, records.Admission{Chain: forged})
-	w.store(rogue, pki.Ruling{Node: victim.ID(), Out: true, Version: 1})
+	w.store(rogue, pki.Revocation{Node: victim.ID(), Out: true, Version: 1})
 	if list := New(w.Facts).List(); list[2].Name != "victim" || list[2].EvictedAt != 0 {
 		t.Errorf("got %+v, want victim third and not evicted", list)
 	}
@@ -168,11 +168,11 @@ func TestPeriodOfAVouch(t *testing.T) {
 	w.do(root, evictKeepingOthers(b))
 
 	// While b is evicted, it evicts child. The root has seen that record when it vouches for b.
-	seen := pki.Ruling{Node: child.ID(), Out: true, Version: pki.Ruling{}.Next(w.Now.Add(time.Minute))}
+	seen := pki.Revocation{Node: child.ID(), Out: true, Version: pki.Revocation{}.Next(w.Now.Add(time.Minute))}
 	w.store(b, seen)
 	w.Now = w.Now.Add(time.Hour)
 	plan := w.do(root, vouchFor(b))
-	vouch := plan.Rulings[len(plan.Rulings)-1]
+	vouch := plan.Revocations[len(plan.Revocations)-1]
 	if vouch.Joins <= signedAt(seen) || plan.Members[0].ID != child.ID() || plan.Members[0].Action != Evict {
 		t.Errorf("got a period from %d and members %+v; want it to start after the record of b, and child to be evicted",
 			vouch.Joins, plan.Members)
@@ -180,7 +180,7 @@ func TestPeriodOfAVouch(t *testing.T) {
 
 	// b signs another record, with a clock that is a minute behind the root's.
 	w.Now = w.Now.Add(-time.Minute)
-	if later := w.do(b, evict(other)).Rulings[0]; later.Version < vouch.Version {
+	if later := w.do(b, evict(other)).Revocations[0]; later.Version < vouch.Version {
 		t.Errorf("a later record has version %d, inside the vouch's period, which ends at %d", later.Version, vouch.Version)
 	}
 }

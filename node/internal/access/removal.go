@@ -30,7 +30,7 @@ func (n *Network) OnlyAdds(grants []pki.Grant) bool {
 }
 
 // ConcernsOnlyIssuer reports whether r revokes a token that only issuer can redeem, and evicts none of its members.
-func (n *Network) ConcernsOnlyIssuer(r pki.Ruling, issuer pki.Key) bool {
+func (n *Network) ConcernsOnlyIssuer(r pki.Revocation, issuer pki.Key) bool {
 	issued := slices.ContainsFunc(n.Nominations, func(t records.SignedNomination) bool { return t.TokenID() == r.Token && t.Nominator == issuer })
 	if !issued {
 		return false

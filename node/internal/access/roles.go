@@ -243,7 +243,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 	for _, s := range p.about[subject{token: g.Token}] {
 		replacesIssuer := !s.Out && issuer != p.signer
 		if s.Mode != 0 && (issuer.IsZero() || replacesIssuer) {
-			issuer = s.Sealer
+			issuer = s.Signer
 			g.Name = s.Name
 			g.Until = s.Until
 		}
@@ -290,7 +290,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 // addGrant appends g to the plan, with a version that replaces the signer's stored grant about the same subject.
 func (p *planner) addGrant(g pki.Grant) {
 	g.Signer = p.signer
-	g.Version = pki.Ruling{Version: p.Granted.Held(g).Version}.Next(p.Now)
+	g.Version = pki.Revocation{Version: p.Granted.Held(g).Version}.Next(p.Now)
 	p.Grants = append(p.Grants, p.Describe(g, ""))
 }
 
@@ -311,9 +311,9 @@ func (p *planner) checkGrants() (err error) {
 func (p *planner) rolesAfter() *records.GrantSet {
 	grants := p.Unsigned()
 	// A vouch discards the grants that its subject signed while evicted; see discardUnseen. Empty grants represent them.
-	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) {
+	for _, r := range lists.Filter(p.Revocations, func(r pki.Revocation) bool { return !r.Out && r.Joins != 0 }) {
 		for _, g := range p.Granted.All() {
-			if g.Signer.ID() == r.Node && signedAt(pki.Ruling{Version: g.Version}) >= r.Joins && g.Version < r.Version {
+			if g.Signer.ID() == r.Node && signedAt(pki.Revocation{Version: g.Version}) >= r.Joins && g.Version < r.Version {
 				grants = append(grants, pki.Grant{Signer: g.Signer, Chain: g.Chain, Token: g.Token})
 			}
 		}

@@ -168,9 +168,9 @@ func TestForgedTokenIDInLinkGivesNoRoles(t *testing.T) {
 	// Overwrite the token ID at the end of the last link, and sign the link again.
 	b := w.admit(rogue, "forged", token2).chain.Bytes()
 	const linkPayloadSize = 116
-	payload := b[len(b)-pki.SealSize-linkPayloadSize : len(b)-pki.SealSize]
+	payload := b[len(b)-pki.SignatureSize-linkPayloadSize : len(b)-pki.SignatureSize]
 	copy(payload[len(payload)-len(token):], token[:])
-	copy(b[len(b)-pki.SealSize:], testutil.Must(rogue.Seal(pki.DomainAdmission, w.genesis.Network(), payload)).Seal)
+	copy(b[len(b)-pki.SignatureSize:], testutil.Must(rogue.Sign(pki.DomainAdmission, w.genesis.Network(), payload)).Signature)
 	w.wantRoles("with the token", honest, "db")
 	w.wantRoles("with its ID in the link", &member{name: "forged", chain: testutil.Must(pki.VerifyChain(b, w.genesis))}, "")
 }
@@ -186,7 +186,7 @@ func TestRolesAreLost(t *testing.T) {
 		"evicted":         func(w *world, root, _, host *member) { w.do(root, evict(host)) },
 		"joined again":    func(w *world, _, ops, _ *member) { w.admit(ops, "host", token9) },
 		"kept without a grant": func(w *world, root, ops, host *member) {
-			w.store(root, pki.Ruling{Node: ops.ID(), Out: true, Version: 1, Kept: []pki.ChainPin{host.chain.Pin()}})
+			w.store(root, pki.Revocation{Node: ops.ID(), Out: true, Version: 1, Kept: []pki.ChainPin{host.chain.Pin()}})
 			w.grant(nil) // adds no grant, but applies the eviction to the existing ones
 		},
 		"signed while evicted": func(w *world, root, ops, host *member) {
@@ -220,10 +220,10 @@ func TestRemovalsOutliveTheirSigner(t *testing.T) {
 	// Plan the retirement of ops, but store only its revocation record, without the grant that carries the removal.
 	network := New(w.Facts)
 	plan := testutil.Must(network.Plan(root.Key(), evictKeepingOthers(ops)))
-	if len(plan.Grants) != 1 || network.CheckCarried(root.Key(), plan.Rulings) == nil {
+	if len(plan.Grants) != 1 || network.CheckCarried(root.Key(), plan.Revocations) == nil {
 		t.Errorf("got grants %+v, want exactly one, without which CheckCarried refuses the plan", plan.Grants)
 	}
-	w.store(root, plan.Rulings[0])
+	w.store(root, plan.Revocations[0])
 	w.grant(nil) // adds no grant, but applies the eviction to the existing ones
 	w.wantAccess("root", "team", "host")
 	w.wantRoles("after the eviction", host, "")
@@ -334,7 +334,7 @@ func TestRolesModel(t *testing.T) {
 				if i := slices.IndexFunc(plan.Members, func(p Member) bool { return p.ID == x.ID() }); i >= 0 {
 					previewed = plan.Members[i].RolesAfter
 				}
-				signedByRoot := len(plan.Rulings) > 0 && plan.Rulings[0].Sealer == root.Key()
+				signedByRoot := len(plan.Revocations) > 0 && plan.Revocations[0].Signer == root.Key()
 				switch {
 				case is != previewed:
 					t.Errorf("seed %d, step %d: %s has %+v, but the preview says %+v", seed, step, x.name, is, previewed)

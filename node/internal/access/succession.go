@@ -29,7 +29,7 @@ type LimitWarning struct {
 
 // LimitWarnings returns the warnings for the member with the given ID.
 func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
-	if u, _ := n.rulingUsage(); u.isHigh() {
+	if u, _ := n.revocationUsage(); u.isHigh() {
 		warnings = append(warnings, LimitWarning{"rulings", u.String(), n.howToFree(u)})
 	}
 	if u := n.grantUsage(n.Granted, true); u.isHigh() {
@@ -61,7 +61,7 @@ func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
 }
 
 // sponsors returns the members that can admit others under the given records.
-func (n *Network) sponsors(set *pki.Rulings) []*link {
+func (n *Network) sponsors(set *pki.Revocations) []*link {
 	return lists.Filter(n.links, func(l *link) bool { return l.Chain.MayNominate() && n.isCurrent(l) && n.allows(set, l) })
 }
 
@@ -122,7 +122,7 @@ type openToken struct {
 func (n *Network) openTokens() (open []openToken) {
 	for _, s := range n.Existing {
 		if s.Mode != 0 && !s.Out && n.Now.Unix() < s.Joins {
-			open = append(open, openToken{s.Token, s.Sealer, s.Name, true})
+			open = append(open, openToken{s.Token, s.Signer, s.Name, true})
 		}
 	}
 	for _, t := range n.Nominations {
@@ -134,7 +134,7 @@ func (n *Network) openTokens() (open []openToken) {
 }
 
 // admits reports whether nodes can join with a token under the given records.
-func (n *Network) admits(set *pki.Rulings, t openToken) bool {
+func (n *Network) admits(set *pki.Revocations, t openToken) bool {
 	if l := lists.Find(n.bySubject[subject{token: t.id}], func(l *link) bool { return l.standing }); l != nil {
 		return n.allows(set, l)
 	}

@@ -25,8 +25,8 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 	var undoneEvictions, commands, undoneRoleRemovals []string
 	for _, s := range n.Existing {
 		if n.isUndone(s) {
-			undoneEvictions = append(undoneEvictions, fmt.Sprintf("%s (by %s)", n.subjectLabel(s.Ruling), n.label(s.Sealer.ID())))
-			commands = append(commands, commandFor(s.Ruling))
+			undoneEvictions = append(undoneEvictions, fmt.Sprintf("%s (by %s)", n.subjectLabel(s.Revocation), n.label(s.Signer.ID())))
+			commands = append(commands, commandFor(s.Revocation))
 		}
 	}
 
@@ -52,7 +52,7 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 }
 
 // commandFor returns the command that repeats an eviction or a revocation.
-func commandFor(r pki.Ruling) string {
+func commandFor(r pki.Revocation) string {
 	switch keeps := len(r.Kept) > 0; {
 	case r.Token.IsZero() && keeps:
 		return "g2g evict " + r.Node.Short() + " --keep-others"
@@ -73,14 +73,14 @@ func (p *planner) acceptUndone(l *link) {
 		return ended && p.hasAuthority(p.signer, signer) && p.regainedAccess(s) == l
 	})
 	if undone && !p.planned(subject{node: l.id}).Out {
-		p.add(pki.Ruling{Node: l.id, Name: p.name(l.id)})
+		p.add(pki.Revocation{Node: l.id, Name: p.name(l.id)})
 	}
 }
 
 // retiredAfter reports whether the record that evicts a signer is newer than version and within undoneWarningPeriod.
 func (n *Network) retiredAfter(signer *link, version uint64) bool {
 	e, ok := errors.AsType[*pki.Eviction](signer.denied)
-	return ok && version < e.Ruling.Version && n.Now.Sub(time.Unix(signedAt(e.Ruling), 0)) < undoneWarningPeriod
+	return ok && version < e.Revocation.Version && n.Now.Sub(time.Unix(signedAt(e.Revocation), 0)) < undoneWarningPeriod
 }
 
 // isUndone reports whether an eviction has ended with its signer, and no higher signer has decided on its subject.
@@ -101,8 +101,8 @@ func (n *Network) regainedAccess(s records.SignedRevocation) *link {
 	if n.isDecidedSince(s) {
 		return nil
 	}
-	for _, l := range n.bySubject[subjectOf(s.Ruling)] {
-		if found := firstEscaping(s.Ruling, l, n.vouchedSince(s)); found != nil {
+	for _, l := range n.bySubject[subjectOf(s.Revocation)] {
+		if found := firstEscaping(s.Revocation, l, n.vouchedSince(s)); found != nil {
 			return found
 		}
 	}
@@ -112,12 +112,12 @@ func (n *Network) regainedAccess(s records.SignedRevocation) *link {
 // isDecidedSince reports whether an authority over the signer of s has made a later decision on the same subject.
 func (n *Network) isDecidedSince(s records.SignedRevocation) bool {
 	signer := n.byChain[s.Chain.Hash()]
-	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other records.SignedRevocation) bool {
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Revocation)], func(other records.SignedRevocation) bool {
 		// Neither a keep nor a copy is a decision. A copy is dated like its original or, by older versions, like the retirement.
-		retirement := n.held(other.Sealer, subject{node: signer.id})
+		retirement := n.held(other.Signer, subject{node: signer.id})
 		olderCopy := other.Out && !other.Confined && other.Version == retirement.Version
-		newer := other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
-		return newer && !olderCopy && !n.keepsEvicted(other.Ruling, s.Ruling)
+		newer := other.Version > s.Version && n.hasAuthority(other.Signer, signer)
+		return newer && !olderCopy && !n.keepsEvicted(other.Revocation, s.Revocation)
 	})
 }
 
@@ -141,7 +141,7 @@ func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
 	copied, original := verdicts[0], verdicts[i]
 	// A removal that was signed after the retirement was never in force.
 	evictedAt := n.EvictedAt(original.Signer.ID())
-	signedWhileEvicted := !evictedAt.IsZero() && original.Version >= pki.Ruling{}.Next(evictedAt)
+	signedWhileEvicted := !evictedAt.IsZero() && original.Version >= pki.Revocation{}.Next(evictedAt)
 	if signedWhileEvicted && original.Version > verdicts[i-1].Version {
 		return regained
 	}

@@ -37,8 +37,8 @@ func (w *world) partitioned(first, second func()) {
 	existing, w.Existing, granted, w.Granted = w.Existing, existing, w.Granted, granted
 	second()
 	for _, s := range existing {
-		if New(w.Facts).held(s.Sealer, subjectOf(s.Ruling)).Version < s.Version {
-			w.Existing = append(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Ruling)(old.Ruling) }), s)
+		if New(w.Facts).held(s.Signer, subjectOf(s.Revocation)).Version < s.Version {
+			w.Existing = append(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Revocation)(old.Revocation) }), s)
 		}
 	}
 	w.Granted = records.NewGrantTable(pki.Key{}, records.NewRevocationTable(pki.Key{}, w.Existing), slices.Concat(granted.All(), w.Granted.All())).Set()

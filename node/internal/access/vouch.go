@@ -24,7 +24,7 @@ func (p *planner) vouch() error {
 	}
 
 	switch {
-	case l == nil && len(p.Rulings) == 0:
+	case l == nil && len(p.Revocations) == 0:
 		return fmt.Errorf("vouch: the admission chain of %s is %w; "+
 			"run this on the node that evicted it, or try again while it is running", p.Name, ErrNoPeer)
 	case l == nil:
@@ -39,10 +39,10 @@ func (p *planner) vouch() error {
 	p.acceptUndone(l)
 
 	// Allow lists refuse a member while one of its earlier chains is evicted, so reinstate those chains too.
-	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
-		planned := slices.Clone(p.Rulings)
+	for _, old := range p.historyWith(p.Revocations...).Evaded(l.Chain) {
+		planned := slices.Clone(p.Revocations)
 		if err := p.reinstate(p.byChain[old.Hash()]); err != nil {
-			p.Rulings = planned // undo what reinstate added before it failed
+			p.Revocations = planned // undo what reinstate added before it failed
 			if len(planned) == 0 {
 				return err
 			}
@@ -72,13 +72,13 @@ func (p *planner) discardUnseen(l *link) {
 		return
 	}
 	// The period starts at the eviction, but after every record of the member that this node has seen.
-	discardFrom := signedAt(eviction.Ruling)
+	discardFrom := signedAt(eviction.Revocation)
 	for _, s := range p.Existing {
-		if s.Sealer.ID() == l.id {
-			discardFrom = max(discardFrom, signedAt(s.Ruling)+1)
+		if s.Signer.ID() == l.id {
+			discardFrom = max(discardFrom, signedAt(s.Revocation)+1)
 		}
 	}
-	p.add(pki.Ruling{Node: l.id, Name: cmp.Or(own.Name, p.name(l.id)), Reason: own.Reason, Joins: discardFrom})
+	p.add(pki.Revocation{Node: l.id, Name: cmp.Or(own.Name, p.name(l.id)), Reason: own.Reason, Joins: discardFrom})
 }
 
 // warnOfUnseen names the reinstated members that may have signed records while they were evicted, if the plan does not
@@ -87,8 +87,8 @@ func (p *planner) warnOfUnseen() {
 	after := p.after()
 	var names []string
 	for _, l := range p.links {
-		discards := func(r pki.Ruling) bool { return r.Node == l.id && r.Joins != 0 }
-		if !hasAccess(l) && !l.standing && len(l.children) > 0 && p.allows(after, l) && !slices.ContainsFunc(p.Rulings, discards) {
+		discards := func(r pki.Revocation) bool { return r.Node == l.id && r.Joins != 0 }
+		if !hasAccess(l) && !l.standing && len(l.children) > 0 && p.allows(after, l) && !slices.ContainsFunc(p.Revocations, discards) {
 			names = append(names, p.label(l.id))
 		}
 	}
@@ -110,7 +110,7 @@ func (p *planner) reinstate(l *link) error {
 		if eviction.Ended != 0 {
 			return Refusal(fmt.Sprintf("vouch: %s: %v; restart it with a newer standing token", p.Name, eviction))
 		}
-		if err := p.override(eviction.Ruling, l, after); err != nil {
+		if err := p.override(eviction.Revocation, l, after); err != nil {
 			return err
 		}
 	}
@@ -119,9 +119,9 @@ func (p *planner) reinstate(l *link) error {
 
 // override adds to the plan a record about the subject of the eviction r that vouches for l. The set holds the records
 // in effect so far. It fails if r is by another signer, over which the plan's signer has no authority.
-func (p *planner) override(r pki.Ruling, l *link, set *pki.Rulings) error {
-	if r.Sealer != p.signer {
-		evictor := l.ancestor(r.Sealer)
+func (p *planner) override(r pki.Revocation, l *link, set *pki.Revocations) error {
+	if r.Signer != p.signer {
+		evictor := l.ancestor(r.Signer)
 		if evictor == nil || !p.hasAuthority(p.signer, evictor) {
 			return Refusal(fmt.Sprintf("vouch: this node lacks the authority to undo the eviction of %s%s",
 				p.Name, p.whereToRun(&link{parent: evictor})))
@@ -147,9 +147,11 @@ func (p *planner) protectBelow(l *link) error {
 	if hasAccess(l) || !l.Chain.MayNominate() {
 		return nil
 	}
-	planned := slices.Clone(p.Rulings)
+	planned := slices.Clone(p.Revocations)
 	after := p.after()
-	spares := func(s records.SignedRevocation) bool { return p.allows(pki.NewRulings([]pki.Ruling{s.Ruling}), l) }
+	spares := func(s records.SignedRevocation) bool {
+		return p.allows(pki.NewRevocations([]pki.Revocation{s.Revocation}), l)
+	}
 	for above := l.parent; above != nil; above = above.parent {
 		if p.allows(after, above) {
 			continue

@@ -100,13 +100,13 @@ func (w *world) stop(m *member, ago time.Duration) {
 }
 
 // store adds a record of a member, or of the founder key if signer is nil.
-func (w *world) store(signer *member, r pki.Ruling) {
-	s := records.SignedRevocation{Ruling: testutil.Must(pki.ParseRuling(r.Payload()))}
-	s.Sealer = w.Founder
+func (w *world) store(signer *member, r pki.Revocation) {
+	s := records.SignedRevocation{Revocation: testutil.Must(pki.ParseRevocation(r.Payload()))}
+	s.Signer = w.Founder
 	if signer != nil {
-		s.Sealer, s.Chain = signer.Key(), signer.chain
+		s.Signer, s.Chain = signer.Key(), signer.chain
 	}
-	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
+	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old records.SignedRevocation) bool { return sameAs(s.Revocation)(old.Revocation) }), 0, s)
 }
 
 // keyOf returns the key of a member, or the founder key if signer is nil.
@@ -121,7 +121,7 @@ func (w *world) keyOf(signer *member) pki.Key {
 func (w *world) try(signer *member, req Request) (Plan, error) {
 	w.Now = w.Now.Add(time.Second)
 	plan, err := New(w.Facts).Plan(w.keyOf(signer), req)
-	for _, r := range plan.Rulings {
+	for _, r := range plan.Revocations {
 		w.store(signer, r)
 	}
 	if w.Granted != nil {
@@ -140,11 +140,11 @@ func (w *world) do(signer *member, req Request) Plan {
 
 // verify applies the records as a node does to a caller.
 func (w *world) verify(c pki.Chain) (ends int64, ok bool) {
-	var list []pki.Ruling
+	var list []pki.Revocation
 	for _, s := range w.Existing {
-		list = append(list, s.Ruling)
+		list = append(list, s.Revocation)
 	}
-	ends, err := pki.NewRulings(list).Judge(c)
+	ends, err := pki.NewRevocations(list).Judge(c)
 	return ends, err == nil && pki.Over(ends, w.Now) == nil
 }
 

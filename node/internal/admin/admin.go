@@ -27,17 +27,17 @@ import (
 
 // Node is what the admin API needs from a running node. It must be safe for concurrent use.
 type Node interface {
-	Picture(ctx context.Context) (Picture, error)
+	Snapshot(ctx context.Context) (Snapshot, error)
 	// Turn returns a counter that increases whenever the state may have changed. It is cheap.
 	Turn() uint64
 	// Nominate issues a token. It uses the node's addresses if the request has none.
 	Nominate(ctx context.Context, req gossip.NominateRequest) (pki.Token, pki.Nomination, error)
 	// Revoke revokes a token, given its ID or an unambiguous prefix of it.
 	Revoke(ctx context.Context, id string) (pki.Nomination, error)
-	// Rule evicts a member or a token, or vouches for a member.
-	Rule(ctx context.Context, req RuleRequest) (Ruled, error)
+	// ApplyRevocation evicts a member or a token, or vouches for a member.
+	ApplyRevocation(ctx context.Context, req RevocationRequest) (RevocationResult, error)
 	// ChangeRoles replaces the roles of a member, or of the members of a token.
-	ChangeRoles(ctx context.Context, req RolesRequest) (Ruled, error)
+	ChangeRoles(ctx context.Context, req RolesRequest) (RevocationResult, error)
 	// Admissions lists the members that any node has a record of and that match peer, if it is set.
 	Admissions(ctx context.Context, peer string) (Admissions, error)
 	// LocalAdmissions is like Admissions, but uses only this node's records.
@@ -73,10 +73,10 @@ type Node interface {
 	DialService(ctx context.Context, service string, list config.AllowList) (Tunnel, health.Check, error)
 	// EachBalancer calls visit with the report of each balancer.
 	EachBalancer(visit func(service, pick string, r balance.Report))
-	// Services lists the known seed addresses. AddService and RemoveService change this node's own.
-	Services(ctx context.Context) ([]gossip.Service, error)
-	AddService(ctx context.Context, address string) error
-	RemoveService(ctx context.Context, address string) error
+	// SeedAddresses lists the known seed addresses. AddSeed and RemoveSeed change this node's own.
+	SeedAddresses(ctx context.Context) ([]gossip.SeedAddress, error)
+	AddSeed(ctx context.Context, address string) error
+	RemoveSeed(ctx context.Context, address string) error
 	// Counters returns the node's cumulative counters in a fixed order.
 	Counters() []Counter
 	// PublishWithHash publishes an application's data signature and content hash (0 for none).

@@ -36,7 +36,7 @@ func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRe
 		Mean: sig.Mean, Histogram: sig.Histogram, Short: sig.IsShort(), Published: sig.Published,
 	}
 	if sig.Comparable {
-		resp.Distance = &sig.Distance
+		resp.Distance = &sig.Divergence
 	}
 	return resp, nil
 }

@@ -22,7 +22,7 @@ func (s *service) Evict(ctx context.Context, pb *adminpb.EvictRequest) (*adminpb
 	if err != nil {
 		return nil, err
 	}
-	return s.rule(ctx, req)
+	return s.applyRevocation(ctx, req)
 }
 
 // Vouch undoes an eviction.
@@ -31,7 +31,7 @@ func (s *service) Vouch(ctx context.Context, pb *adminpb.VouchRequest) (*adminpb
 	if err != nil {
 		return nil, err
 	}
-	return s.rule(ctx, req)
+	return s.applyRevocation(ctx, req)
 }
 
 // Preview reports what Evict or Vouch would do.
@@ -43,27 +43,27 @@ func (s *service) Preview(ctx context.Context, pb *adminpb.PreviewRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
-	if len(req.Sealed) > 0 {
+	if len(req.Signed) > 0 {
 		return nil, invalidf("preview: signed records cannot be previewed")
 	}
 	req.DryRun = true
-	return s.rule(ctx, req)
+	return s.applyRevocation(ctx, req)
 }
 
 // evictRequest validates and converts an Evict request, which may be nil. A request with signed records
 // is not validated further, because the records say what to do.
-func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
-	req.RuleRequest = gossip.RuleRequest{
+func evictRequest(pb *adminpb.EvictRequest) (req RevocationRequest, err error) {
+	req.RevocationRequest = gossip.RevocationRequest{
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
 		Reinstate: pb.GetReinstate(), DropAbsent: pb.GetDropAbsent(), Force: pb.GetForce(),
 	}
-	req.Sealed, req.SignedGrants = signedRecords(pb.GetSealed(), pb.GetMoreSealed()), pb.GetSignedGrants()
+	req.Signed, req.SignedGrants = signedRecords(pb.GetSealed(), pb.GetMoreSealed()), pb.GetSignedGrants()
 	if pb != nil && pb.SeenWithinMs != nil {
 		req.SeenWithin = new(time.Duration(min(pb.GetSeenWithinMs(), maxSince)) * time.Millisecond)
 	}
 
 	switch {
-	case len(req.Sealed) > 0:
+	case len(req.Signed) > 0:
 		return req, nil
 	case (pb.GetPeer() == "") == (pb.GetToken() == ""):
 		return req, invalidf("evict: specify either a peer or a token")
@@ -82,11 +82,11 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 }
 
 // vouchRequest is like evictRequest for a Vouch request.
-func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
+func vouchRequest(pb *adminpb.VouchRequest) (req RevocationRequest, err error) {
 	req.Vouch = true
 	req.Founder = pb.GetFounder()
-	req.Sealed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
-	if len(req.Sealed) > 0 {
+	req.Signed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
+	if len(req.Signed) > 0 {
 		return req, nil
 	}
 	if pb.GetPeer() == "" {
@@ -107,27 +107,27 @@ func signedRecords(target []byte, more [][]byte) [][]byte {
 	return append(slices.Clip(more), target)
 }
 
-// rule passes a request to the node and converts the result. If the founder key is to sign, the response
+// applyRevocation passes a request to the node and converts the result. If the founder key is to sign, the response
 // includes the payloads of the revocation records, for the client to sign.
-func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResponse, error) {
-	ruled, err := s.node.Rule(ctx, req)
+func (s *service) applyRevocation(ctx context.Context, req RevocationRequest) (*adminpb.EvictResponse, error) {
+	result, err := s.node.ApplyRevocation(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.EvictResponse{Below: ruled.Below(req.RuleRequest), Unchanged: len(ruled.Rulings) == 0 && len(req.Sealed) == 0}
+	out := &adminpb.EvictResponse{Below: result.Below(req.RevocationRequest), Unchanged: len(result.Revocations) == 0 && len(req.Signed) == 0}
 	toSign := req.Founder && !req.DryRun
-	if last := len(ruled.Rulings) - 1; toSign && last >= 0 {
-		out.Payload = ruled.Rulings[last].Payload()
-		for _, record := range ruled.Rulings[:last] {
+	if last := len(result.Revocations) - 1; toSign && last >= 0 {
+		out.Payload = result.Revocations[last].Payload()
+		for _, record := range result.Revocations[:last] {
 			out.MorePayloads = append(out.MorePayloads, record.Payload())
 		}
 	}
-	return withPlan(out, ruled, toSign), nil
+	return withPlan(out, result, toSign), nil
 }
 
 // withPlan adds to out the fields that evictions and changes of roles share, and as many of the affected
 // members as fit in a message. If toSign is true, it also adds the grant payloads for the founder key to sign.
-func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictResponse {
+func withPlan(out *adminpb.EvictResponse, r RevocationResult, toSign bool) *adminpb.EvictResponse {
 	out.Name = r.Name
 	out.Network = r.Network.String()
 	out.MemberCount = count(len(r.Members))
@@ -159,7 +159,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 
 // Rulings lists the revocation records and their effect.
 func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +190,8 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 		}
 
 		// An empty By field stands for the founder key.
-		if r.Sealer != p.Genesis.Founder {
-			pb.By, pb.ByName = r.Sealer.ID().String(), audit.Names[r.Sealer.ID()]
+		if r.Signer != p.Genesis.Founder {
+			pb.By, pb.ByName = r.Signer.ID().String(), audit.Names[r.Signer.ID()]
 		}
 		out.Rulings = append(out.Rulings, pb)
 	}
@@ -199,9 +199,9 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 }
 
 // standingTokensOf lists the standing tokens that revocation records mention, each once.
-func standingTokensOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomination) {
+func standingTokensOf(p Snapshot, known names, audit access.Audit) (out []*adminpb.Nomination) {
 	listed := map[pki.TokenID]*adminpb.Nomination{}
-	for _, r := range p.Gossip.Rulings {
+	for _, r := range p.Gossip.Revocations {
 		if r.Mode == 0 { // only a record about a standing token has a mode
 			continue
 		}
@@ -221,7 +221,7 @@ func standingTokensOf(p Picture, known names, audit access.Audit) (out []*adminp
 		// A record that does not evict announces the token, so it shows who issued the token and when.
 		// Without such a record, the signer of the first eviction is shown as the nominator.
 		if !r.Out || n.Nominator == "" {
-			n.Nominator, n.NominatorName = r.Sealer.ID().String(), known[r.Sealer.ID()]
+			n.Nominator, n.NominatorName = r.Signer.ID().String(), known[r.Signer.ID()]
 		}
 		n.Ends = max(n.Ends, r.Until)
 		if !r.Out {

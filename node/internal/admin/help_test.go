@@ -97,28 +97,28 @@ func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Toke
 	testutil.NoError(t, err)
 	return gossip.Peer{
 		Entry: view.Entry{
-			Contact: &view.Contact{
-				ID: who.ID(), Key: who.Key(), Name: name, Mode: token.Mode, Sequence: 3, Epoch: 9, Incarnation: 4, LeafEnds: noon.Add(2 * time.Hour).Unix(),
-				Addresses: []string{"10.0.0.2:7401"}, Services: []string{"10.9.9.9:80"}, Chain: chain,
+			MemberRecord: &view.MemberRecord{
+				ID: who.ID(), Key: who.Key(), Name: name, Mode: token.Mode, Sequence: 3, Epoch: 9, Incarnation: 4, CertificateEnds: noon.Add(2 * time.Hour).Unix(),
+				Addresses: []string{"10.0.0.2:7401"}, Seeds: []string{"10.9.9.9:80"}, Chain: chain,
 			},
-			BeatSequence: 65, FirstSeen: noon.Add(-time.Minute), State: state,
+			HeartbeatSequence: 65, FirstSeen: noon.Add(-time.Minute), State: state,
 		},
 		Age: 400 * time.Millisecond, Limit: 10 * time.Second,
 	}
 }
 
-// picture returns the state of ada's node, one second after its gossip snapshot was taken. The node is isolated.
+// snapshot returns the state of ada's node, one second after its gossip snapshot was taken. The node is isolated.
 // Its peers are carol (named node-a, active), bob (named node-b, dead) and the client dan (also named node-b).
-func (w world) picture(t testing.TB) Picture {
+func (w world) snapshot(t testing.TB) Snapshot {
 	t.Helper()
 	bob := w.peer(t, w.bob, "node-b", w.serverToken, view.Dead)
 	bob.Reason, bob.Unreachable = "silent", true
 	carol := w.peer(t, w.carol, "node-a", w.serverToken, view.Alive)
 	carol.Active, carol.LastExchange = true, noon
 	dan := w.peer(t, w.dan, "node-b", w.danToken, view.Alive)
-	return Picture{
+	return Snapshot{
 		Gossip: &gossip.Snapshot{
-			At: noon, Contact: &view.Contact{Addresses: []string{"10.0.0.1:7401"}}, Sequence: 7, Age: 200 * time.Millisecond,
+			At: noon, MemberRecord: &view.MemberRecord{Addresses: []string{"10.0.0.1:7401"}}, Sequence: 7, Age: 200 * time.Millisecond,
 			Peers: []gossip.Peer{bob, dan, carol}, Active: []pki.ID{w.carol.ID()}, Observed: []string{"10.0.0.1"},
 			Disagree: []pki.ID{w.carol.ID(), w.founder.ID()}, Isolated: true,
 			Nominations: []records.SignedNomination{{Nomination: w.nomination(w.serverToken)}, {Nomination: w.nomination(w.danToken)}},
@@ -127,8 +127,8 @@ func (w world) picture(t testing.TB) Picture {
 		ID: w.ada.ID(), Name: "ada", Genesis: w.genesis, Chain: w.adaChain, Version: "v0.1.0",
 		Started: noon.Add(-time.Hour), Now: noon.Add(time.Second),
 		GossipAddress: "[::]:7401", RegisterAddress: "[::]:7402", AdminAddress: "/a/admin.sock",
-		Leaf: pki.LeafClaims{Epoch: 5, NotBefore: noon, NotAfter: noon.Add(time.Hour)},
-		Leaves: map[pki.ID]pki.LeafClaims{
+		Certificate: pki.CertificateClaims{Epoch: 5, NotBefore: noon, NotAfter: noon.Add(time.Hour)},
+		Certificates: map[pki.ID]pki.CertificateClaims{
 			w.carol.ID(): {Epoch: 9, NotBefore: noon, NotAfter: noon.Add(time.Minute)},
 			w.bob.ID():   {Epoch: 8, NotBefore: noon, NotAfter: noon.Add(time.Minute)}, // bob has since announced a newer one
 		},
@@ -139,17 +139,17 @@ func (w world) picture(t testing.TB) Picture {
 type fakeNode struct {
 	Node // nil; for the methods that no test calls
 
-	mu      sync.Mutex
-	picture Picture
-	err     error
-	panics  bool
-	asked   gossip.NominateRequest // the argument of Nominate
-	text    string                 // the arguments of the latest call that records them, such as Revoke, Join or Query
-	token   pki.Token
-	result  pki.Nomination // what Nominate and Revoke return
-	joined  Joined
-	left    bool
-	turn    atomic.Uint64
+	mu       sync.Mutex
+	snapshot Snapshot
+	err      error
+	panics   bool
+	asked    gossip.NominateRequest // the argument of Nominate
+	text     string                 // the arguments of the latest call that records them, such as Revoke, Join or Query
+	token    pki.Token
+	result   pki.Nomination // what Nominate and Revoke return
+	joined   Joined
+	left     bool
+	turn     atomic.Uint64
 }
 
 // answer returns the configured error, or panics if panics is set.
@@ -160,10 +160,10 @@ func (f *fakeNode) answer() error {
 	return f.err
 }
 
-func (f *fakeNode) Picture(context.Context) (Picture, error) {
+func (f *fakeNode) Snapshot(context.Context) (Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.picture, f.answer()
+	return f.snapshot, f.answer()
 }
 
 func (f *fakeNode) Turn() uint64 { return f.turn.Load() }
@@ -182,7 +182,9 @@ func (*fakeNode) Backup(context.Context, io.Writer, BackupOptions) error { retur
 
 func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
 
-func (*fakeNode) Rule(context.Context, RuleRequest) (Ruled, error) { return Ruled{}, nil }
+func (*fakeNode) ApplyRevocation(context.Context, RevocationRequest) (RevocationResult, error) {
+	return RevocationResult{}, nil
+}
 
 func (*fakeNode) Admissions(context.Context, string) (Admissions, error) { return Admissions{}, nil }
 
@@ -276,9 +278,9 @@ func (s fakeStream[T]) Send(m *T) error {
 }
 
 func (f *fakeNode) Rotate(_ context.Context, revoke bool) (Rotated, error) {
-	r := Rotated{Leaf: f.picture.Leaf}
+	r := Rotated{Certificate: f.snapshot.Certificate}
 	if revoke {
-		r.MinEpoch, r.Redialled = r.Leaf.Epoch, 3
+		r.MinEpoch, r.Redialled = r.Certificate.Epoch, 3
 	}
 	return r, f.err
 }
@@ -301,16 +303,16 @@ func (f *fakeNode) Members(context.Context, string, map[string]string) (Members,
 func (f *fakeNode) Query(_ context.Context, q fanout.Query) (fanout.Result, error) {
 	f.text = fmt.Sprintf("%s %q %d %s %t", q.Name, q.Question, q.Fanout, q.Budget, q.Links)
 	return fanout.Result{
-		Answers: []fanout.Answer{{ID: f.picture.ID, Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb", Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}}}},
+		Answers: []fanout.Answer{{ID: f.snapshot.ID, Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb", Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}}}},
 		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5,
 	}, f.err
 }
 
-func (f *fakeNode) Services(context.Context) ([]gossip.Service, error) {
-	return []gossip.Service{{Address: "members.example.org:7401", Origin: "config", Visits: 2}}, f.err
+func (f *fakeNode) SeedAddresses(context.Context) ([]gossip.SeedAddress, error) {
+	return []gossip.SeedAddress{{Address: "members.example.org:7401", Origin: "config", Visits: 2}}, f.err
 }
 
-func (f *fakeNode) AddService(context.Context, string) error { return f.err }
+func (f *fakeNode) AddSeed(context.Context, string) error { return f.err }
 
 func (f *fakeNode) PublishWithHash(_ context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
 	f.text = fmt.Sprint(mean, histogram, count, hash)
@@ -322,7 +324,7 @@ func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error
 		return Signature{Name: "ada", Sequence: 3}, f.err
 	}
 	return Signature{
-		ID: id, Name: "bob", Sequence: 4, Age: time.Second, Published: true, Distance: 0.5, Comparable: true,
+		ID: id, Name: "bob", Sequence: 4, Age: time.Second, Published: true, Divergence: 0.5, Comparable: true,
 		Signature: signature.Signature{Dimension: 200, Mean: []float32{1}, Histogram: []float32{2}, Count: 5},
 	}, f.err
 }
@@ -374,7 +376,7 @@ func (f *fakeNode) DrawData(_ context.Context, n int) ([][]float32, error) {
 	return make([][]float32, n), f.err
 }
 
-func (f *fakeNode) RemoveService(context.Context, string) error { return f.err }
+func (f *fakeNode) RemoveSeed(context.Context, string) error { return f.err }
 
 func (f *fakeNode) Counters() []Counter {
 	return []Counter{{Name: "saves", Value: 3}, {Name: "asked", Method: "/g2g.v1.Gossip/Ping", Value: 5}}
@@ -390,4 +392,6 @@ func (f *fakeNode) Forget(context.Context, []pki.ID) (Forgotten, error) {
 
 func (f *fakeNode) JoinRetry() error { return f.answer() }
 
-func (*fakeNode) ChangeRoles(context.Context, RolesRequest) (Ruled, error) { return Ruled{}, nil }
+func (*fakeNode) ChangeRoles(context.Context, RolesRequest) (RevocationResult, error) {
+	return RevocationResult{}, nil
+}

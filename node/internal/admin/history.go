@@ -22,7 +22,7 @@ const (
 const (
 	latencies = iota
 	ages
-	distances
+	divergences
 	quantities
 )
 
@@ -90,12 +90,12 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 
 		p.of[ages][index] = float32(millis(r.Age))
 		p.of[latencies][index] = missing
-		p.of[distances][index] = missing
+		p.of[divergences][index] = missing
 		if r.Latency > 0 {
 			p.of[latencies][index] = float32(floatMillis(r.Latency))
 		}
 		if r.Comparable {
-			p.of[distances][index] = float32(r.Distance)
+			p.of[divergences][index] = float32(r.Divergence)
 		}
 		peers = append(peers, p)
 	}
@@ -121,7 +121,7 @@ func meanOf(readings []gossip.Reading) float32 {
 	mean, n := 0.0, 0
 	for _, r := range readings {
 		if r.Comparable && r.Counts {
-			mean, n = mean+r.Distance, n+1
+			mean, n = mean+r.Divergence, n+1
 		}
 	}
 	if n == 0 {
@@ -170,7 +170,7 @@ func (h *History) recent(n int) *adminpb.History {
 	out.MeanDistance = tail(&h.mean)
 	for _, p := range h.peers {
 		out.Peers = append(out.Peers, &adminpb.Series{
-			Id: p.id.String(), LatencyMs: tail(&p.of[latencies]), AgeMs: tail(&p.of[ages]), Distance: tail(&p.of[distances]),
+			Id: p.id.String(), LatencyMs: tail(&p.of[latencies]), AgeMs: tail(&p.of[ages]), Distance: tail(&p.of[divergences]),
 		})
 	}
 	return out

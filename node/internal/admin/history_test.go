@@ -18,10 +18,10 @@ import (
 func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
-		node := &fakeNode{picture: w.picture(t)}
+		node := &fakeNode{snapshot: w.snapshot(t)}
 		ring := core.NewEventRing()
 		s := service{node: node, ring: ring, past: NewHistory()}
-		p := node.picture
+		p := node.snapshot
 		// Add one sample per second, until the history has wrapped around.
 		for i := range 3 * HistorySize {
 			s.past.Add(p.Now.Add(time.Duration(i)*time.Second), readingsOf(p))
@@ -53,9 +53,9 @@ func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 }
 
 // readingsOf returns a reading for each peer, ordered by ID like those of a gossip.Machine.
-func readingsOf(p Picture) (out []gossip.Reading) {
+func readingsOf(p Snapshot) (out []gossip.Reading) {
 	for _, peer := range p.Gossip.Peers {
-		out = append(out, gossip.Reading{ID: peer.ID, Age: peer.Age, Latency: peer.Path.Distance, Distance: peer.Distance, Comparable: peer.Comparable})
+		out = append(out, gossip.Reading{ID: peer.ID, Age: peer.Age, Latency: peer.Path.RTT, Divergence: peer.Divergence, Comparable: peer.Comparable})
 	}
 	slices.SortFunc(out, func(a, b gossip.Reading) int { return a.ID.Compare(b.ID) })
 	return out
@@ -63,7 +63,7 @@ func readingsOf(p Picture) (out []gossip.Reading) {
 
 // Seconds without a reading are NaN, and a peer that is missing from the latest readings is dropped.
 func TestHistoryHasGaps(t *testing.T) {
-	p := newWorld(t).picture(t)
+	p := newWorld(t).snapshot(t)
 	h := NewHistory()
 	all := readingsOf(p)
 	now := p.Now
@@ -111,13 +111,13 @@ func TestWatchRequests(t *testing.T) {
 }
 
 // Failed peers have a series of their own, but do not count toward the mean.
-func TestMeanDistanceExcludesFailedPeers(t *testing.T) {
+func TestMeanDivergenceExcludesFailedPeers(t *testing.T) {
 	h, now := NewHistory(), time.Unix(1000, 0)
 	h.Add(now, []gossip.Reading{
-		{ID: pki.ID{1}, Distance: 2, Comparable: true, Counts: true},
-		{ID: pki.ID{2}, Distance: 4, Comparable: true, Counts: true},
-		{ID: pki.ID{3}, Distance: 100, Comparable: true}, // failed, so it does not count
-		{ID: pki.ID{4}, Counts: true},                    // alive, but without a divergence
+		{ID: pki.ID{1}, Divergence: 2, Comparable: true, Counts: true},
+		{ID: pki.ID{2}, Divergence: 4, Comparable: true, Counts: true},
+		{ID: pki.ID{3}, Divergence: 100, Comparable: true}, // failed, so it does not count
+		{ID: pki.ID{4}, Counts: true},                      // alive, but without a divergence
 	})
 	past := h.recent(1)
 	if past.GetMeanDistance()[0] != 3 || len(past.GetPeers()) != 4 {

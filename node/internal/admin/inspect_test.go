@@ -86,8 +86,8 @@ func TestEveryServedFieldIsClassified(t *testing.T) {
 
 func TestServedEventsHaveNoPayloadOrHandler(t *testing.T) {
 	ring := core.NewEventRing()
-	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindBroadcast, Broadcast: "deploy", Payload: "secret"})
-	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindHandler, Detail: "handler /opt/secret failed"})
+	ring.Add(time.Now(), gossip.Event{Kind: gossip.KindBroadcast, Broadcast: "deploy", Payload: "secret"})
+	ring.Add(time.Now(), gossip.Event{Kind: gossip.KindHandler, Detail: "handler /opt/secret failed"})
 	ring.Close()
 
 	for _, follow := range []bool{false, true} {

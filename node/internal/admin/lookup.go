@@ -62,7 +62,7 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 	if err != nil {
 		return err
 	}
-	p, err := s.node.Picture(stream.Context())
+	p, err := s.node.Snapshot(stream.Context())
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (s *service) Rotate(ctx context.Context, pb *adminpb.RotateRequest) (*admin
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.RotateResponse{Leaf: certificateOf(r.Leaf), MinEpoch: r.MinEpoch, Redialled: count(r.Redialled)}, nil
+	return &adminpb.RotateResponse{Leaf: certificateOf(r.Certificate), MinEpoch: r.MinEpoch, Redialled: count(r.Redialled)}, nil
 }
 
 // Ping measures round trips to a peer.
@@ -49,7 +49,7 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 
 // Counters returns the node's cumulative counters.
 func (s *service) Counters(ctx context.Context, _ *adminpb.CountersRequest) (*adminpb.CountersResponse, error) {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func (s *service) Counters(ctx context.Context, _ *adminpb.CountersRequest) (*ad
 
 // Services lists the known seed addresses.
 func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*adminpb.ServicesResponse, error) {
-	list, err := s.node.Services(ctx)
+	list, err := s.node.SeedAddresses(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s.servicesOf(ctx, list), nil
+	return s.seedsOf(ctx, list), nil
 }
 
 // AddService adds a seed address to this node, and returns all known seed addresses.
@@ -74,7 +74,7 @@ func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest)
 	if err := pki.CheckAddress(pb.GetAddress()); err != nil {
 		return nil, invalidf("add seed address: %v", err)
 	}
-	if err := s.node.AddService(ctx, pb.GetAddress()); err != nil {
+	if err := s.node.AddSeed(ctx, pb.GetAddress()); err != nil {
 		return nil, err
 	}
 	return s.Services(ctx, nil)
@@ -82,13 +82,13 @@ func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest)
 
 // RemoveService undoes AddService.
 func (s *service) RemoveService(ctx context.Context, pb *adminpb.RemoveServiceRequest) (*adminpb.ServicesResponse, error) {
-	if err := s.node.RemoveService(ctx, pb.GetAddress()); err != nil {
+	if err := s.node.RemoveSeed(ctx, pb.GetAddress()); err != nil {
 		return nil, err
 	}
 	return s.Services(ctx, nil)
 }
 
-func (s *service) servicesOf(ctx context.Context, list []gossip.Service) *adminpb.ServicesResponse {
+func (s *service) seedsOf(ctx context.Context, list []gossip.SeedAddress) *adminpb.ServicesResponse {
 	names := s.names(ctx)
 	out := &adminpb.ServicesResponse{}
 	for _, seed := range list {

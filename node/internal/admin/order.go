@@ -16,7 +16,7 @@ func groupsOf(groups []gossip.Group) []*adminpb.Group {
 	for i, g := range groups {
 		out[i] = &adminpb.Group{Letter: g.Letter, LabelMs: g.Label}
 		for _, m := range g.Members {
-			out[i].Members = append(out[i].Members, &adminpb.Member{Id: m.ID.String(), Name: m.Name, LatencyMs: floatMillis(m.Distance)})
+			out[i].Members = append(out[i].Members, &adminpb.Member{Id: m.ID.String(), Name: m.Name, LatencyMs: floatMillis(m.RTT)})
 		}
 	}
 	return out
@@ -28,7 +28,7 @@ func orderOf(places []gossip.Place) []*adminpb.Place {
 	for i, p := range places {
 		out[i] = &adminpb.Place{
 			Position: count(i + 1), Id: p.ID.String(), Name: p.Name, Group: p.Group, GroupLabelMs: p.GroupLabel,
-			LatencyMs: floatMillis(p.Distance),
+			LatencyMs: floatMillis(p.RTT),
 		}
 		if len(p.Addresses) > 0 {
 			out[i].Address = p.Addresses[0]
@@ -43,7 +43,7 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 	if err != nil {
 		return nil, invalidf("why: %v", err)
 	}
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 	return nil, status.Errorf(codes.NotFound, "why: unknown peer %s", id)
 }
 
-func whyOf(p Picture, peer gossip.Peer) *adminpb.WhyResponse {
+func whyOf(p Snapshot, peer gossip.Peer) *adminpb.WhyResponse {
 	out := &adminpb.WhyResponse{CountsMs: millis(peer.Path.Counts), Floor: p.Gossip.Floor, Verdict: verdictOf(peer)}
 	for _, sample := range peer.Path.Samples {
 		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: millis(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})

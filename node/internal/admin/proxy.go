@@ -42,7 +42,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
 	forwards := rulesOf(rules)
 	for i, f := range forwards {
-		f.Local = upstream.IncludesSelf(rules[i].Passage)
+		f.Local = upstream.IncludesSelf(rules[i].Rule)
 	}
 	return forwards
 }
@@ -59,7 +59,7 @@ func parseRuleSelector(text string) (pki.Selector, error) {
 
 // requireForward returns an error unless the node has a forward with the given name or selector.
 func (s *service) requireForward(ctx context.Context, service string) error {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return err
 	}

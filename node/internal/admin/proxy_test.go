@@ -17,9 +17,9 @@ func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
 		reflect.TypeFor[time.Duration](): time.Hour,
 	}
 	empty := rulesOf([]Rule{{}})[0]
-	for field := range reflect.TypeFor[config.Passage]().Fields() {
+	for field := range reflect.TypeFor[config.Rule]().Fields() {
 		var rule Rule
-		reflect.ValueOf(&rule.Passage).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[field.Type]))
+		reflect.ValueOf(&rule.Rule).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[field.Type]))
 		if proto.Equal(rulesOf([]Rule{rule})[0], empty) {
 			t.Errorf("%s has no effect on the rule that the API reports", field.Name)
 		}
@@ -30,7 +30,7 @@ func TestAPIReportsApplicationsAndProxies(t *testing.T) {
 	if got := offersOf([]view.Offer{{Name: "etcd", Flags: view.OfferTCP | view.OfferApplication}})[0]; got.GetProtocol() != config.ProtocolGRPCApp {
 		t.Errorf("got the offer %v, want the protocol grpc-app", got)
 	}
-	if got := forwardsOf([]Rule{{Passage: config.Passage{Service: "*", Protocol: config.ProtocolHTTPProxy}}})[0]; !got.GetLocal() {
+	if got := forwardsOf([]Rule{{Rule: config.Rule{Service: "*", Protocol: config.ProtocolHTTPProxy}}})[0]; !got.GetLocal() {
 		t.Errorf("got the forward %v, want one that includes the local route", got)
 	}
 }

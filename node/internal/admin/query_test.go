@@ -15,7 +15,7 @@ import (
 
 // Query passes every field of a request to the node, converts the result, and rejects a timeout that is out of range.
 func TestQuery(t *testing.T) {
-	fake := &fakeNode{picture: newWorld(t).picture(t)}
+	fake := &fakeNode{snapshot: newWorld(t).snapshot(t)}
 	s := &service{node: fake}
 	r, err := s.Query(context.Background(), &adminpb.QueryRequest{Name: "sum", Question: []byte("q"), Fanout: 4, TimeoutMs: 1500, Links: true})
 	if want := `sum "q" 4 1.5s true`; err != nil || fake.text != want {

@@ -16,7 +16,7 @@ import (
 const maxDialError = 256
 
 // relayStatusOf converts the node's status as a user of relays and as a relay. The node must be a member.
-func relayStatusOf(p Picture) *adminpb.RelayStatus {
+func relayStatusOf(p Snapshot) *adminpb.RelayStatus {
 	r := p.Gossip.Relay
 	out := &adminpb.RelayStatus{Pending: r.Pending, Needed: r.Needed, Error: utf8Of(r.Error), Relaying: relayingOf(p)}
 	if !slices.Contains(r.Use, config.RelayNone) {
@@ -39,7 +39,7 @@ func relayStatusOf(p Picture) *adminpb.RelayStatus {
 	return out
 }
 
-func relayingOf(p Picture) *adminpb.Relaying {
+func relayingOf(p Snapshot) *adminpb.Relaying {
 	r := p.Relaying
 	out := &adminpb.Relaying{
 		Connections: count(r.Connections), Bytes: r.Bytes, Rate: r.Rate, Limit: r.Limit,
@@ -90,7 +90,7 @@ func (o addressOwner) rank() (n int) {
 }
 
 // newRelayIndex indexes the addresses of the node and its peers. The likeliest relay at an address comes first.
-func newRelayIndex(p Picture) relayIndex {
+func newRelayIndex(p Snapshot) relayIndex {
 	return relayIndex{sync.OnceValue(func() map[string][]addressOwner {
 		owners := map[string][]addressOwner{}
 		add := func(addresses []string, owner addressOwner) {
@@ -98,7 +98,7 @@ func newRelayIndex(p Picture) relayIndex {
 				owners[address] = append(owners[address], owner)
 			}
 		}
-		if self := p.Gossip.Contact; self != nil {
+		if self := p.Gossip.MemberRecord; self != nil {
 			add(self.Addresses, addressOwner{id: p.ID, name: p.Name, offers: self.OffersRelay})
 		}
 		for _, peer := range p.Gossip.Peers {
@@ -125,7 +125,7 @@ func (x relayIndex) find(member pki.ID, address string) *adminpb.Relay {
 }
 
 // of returns the relays in a member record, and merges the addresses that belong to the same relay.
-func (x relayIndex) of(c *view.Contact) (relays []*adminpb.Relay) {
+func (x relayIndex) of(c *view.MemberRecord) (relays []*adminpb.Relay) {
 	for _, listed := range c.Relays {
 		relay := x.find(c.ID, listed.Address)
 		if i := slices.IndexFunc(relays, sameRelay(relay)); i >= 0 {

@@ -13,10 +13,10 @@ func TestOwnLinkIsNotThrottled(t *testing.T) {
 	const own, other = "192.0.2.1:7401", "192.0.2.2:7401"
 	var edge gossip.Peer
 	relays := []view.Relay{{Address: other, Throttled: true}, {Address: own, Throttled: true}}
-	edge.Contact = &view.Contact{ID: pki.ID{2}, Relays: relays}
+	edge.MemberRecord = &view.MemberRecord{ID: pki.ID{2}, Relays: relays}
 	for via, want := range map[string]bool{own: false, other: true} {
-		p := Picture{
-			Gossip: &gossip.Snapshot{Contact: &view.Contact{Addresses: []string{own}, OffersRelay: true}},
+		p := Snapshot{
+			Gossip: &gossip.Snapshot{MemberRecord: &view.MemberRecord{Addresses: []string{own}, OffersRelay: true}},
 			Dials:  map[pki.ID]Dials{edge.ID: {Via: via}},
 		}
 		p.ID = pki.ID{1}

@@ -15,7 +15,7 @@ import (
 
 // serverPeer returns a server-mode peer that supports all features. Offers says whether it offers to relay.
 func serverPeer(id byte, name string, state view.State, offers bool, addresses ...string) gossip.Peer {
-	return gossip.Peer{Entry: view.Entry{State: state, Contact: &view.Contact{
+	return gossip.Peer{Entry: view.Entry{State: state, MemberRecord: &view.MemberRecord{
 		ID: pki.ID{id}, Name: name, Mode: pki.Server, Addresses: addresses, OffersRelay: offers, Features: view.Features,
 	}}}
 }
@@ -51,7 +51,7 @@ func TestPeerRelays(t *testing.T) {
 		"the connection outlasts the relay": {nil, v6, nil, relay(vm, "vm", false, v6)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := w.picture(t)
+			p := w.snapshot(t)
 			edge := serverPeer(1, "edge", view.Alive, false, edgeAt)
 			edge.Relays = c.listed
 			p.Gossip.Peers = []gossip.Peer{
@@ -68,7 +68,7 @@ func TestPeerRelays(t *testing.T) {
 // A snapshot shows the relays that the node uses, and its own work as a relay.
 func TestRelayStatus(t *testing.T) {
 	const register = "b:2" // only reported, never bound
-	p := newWorld(t).picture(t)
+	p := newWorld(t).snapshot(t)
 	p.Gossip.Peers = []gossip.Peer{serverPeer(1, "vm", view.Alive, true), serverPeer(2, "edge", view.Alive, false)}
 	p.Gossip.Relay = gossip.RelayStatus{
 		Use: []string{"auto"}, Needed: true, Witness: pki.ID{1}, WitnessName: "vm", Error: "no other relay",

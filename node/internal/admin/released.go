@@ -23,29 +23,29 @@ var (
 //
 //nolint:revive // a comment on each alias could only repeat that of its target
 type (
-	Admissions      = core.Admissions
-	DataOrigin      = core.DataOrigin
-	DataStat        = core.DataStat
-	DialFailure     = core.DialFailure
-	Dials           = core.Dials
-	Forgotten       = core.Forgotten
-	Founded         = core.Founded
-	Holdout         = core.Holdout
-	Items           = core.Items
-	Joined          = core.Joined
-	Loaded          = core.Loaded
-	MethodCalls     = core.MethodCalls
-	Picture         = core.Picture
-	Relaying        = core.Relaying
-	RolesRequest    = core.RolesRequest
-	Rotated         = core.Rotated
-	Rule            = core.RuleStatus
-	RuleRequest     = core.RevocationRequest
-	Ruled           = core.RevocationResult
-	ServiceStats    = core.ServiceStats
-	Signature       = core.SignatureStatus
-	Tag             = core.Tag
-	WaitingSessions = core.WaitingSessions
+	Admissions        = core.Admissions
+	DataOrigin        = core.DataOrigin
+	DataStat          = core.DataStat
+	DialFailure       = core.DialFailure
+	Dials             = core.Dials
+	Forgotten         = core.Forgotten
+	Founded           = core.Founded
+	Holdout           = core.Holdout
+	Items             = core.Items
+	Joined            = core.Joined
+	Loaded            = core.Loaded
+	MethodCalls       = core.MethodCalls
+	Snapshot          = core.Snapshot
+	Relaying          = core.Relaying
+	RolesRequest      = core.RolesRequest
+	Rotated           = core.Rotated
+	Rule              = core.RuleStatus
+	RevocationRequest = core.RevocationRequest
+	RevocationResult  = core.RevocationResult
+	ServiceStats      = core.ServiceStats
+	Signature         = core.SignatureStatus
+	Tag               = core.Tag
+	WaitingSessions   = core.WaitingSessions
 )
 
 // An Event is one of a node's events. See [core.LoggedEvent].

@@ -49,7 +49,7 @@ type service struct {
 
 // Show returns a current snapshot.
 func (s *service) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (s *service) Nominate(ctx context.Context, pb *adminpb.NominateRequest) (*a
 
 // Tokens lists the nominations known here, ordered by token ID.
 func (s *service) Tokens(ctx context.Context, _ *adminpb.TokensRequest) (*adminpb.TokensResponse, error) {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 // names returns the known node names, or nil if the snapshot fails. Callers have already completed
 // their operation, and must respond even without names.
 func (s *service) names(ctx context.Context) names {
-	p, err := s.node.Picture(ctx)
+	p, err := s.node.Snapshot(ctx)
 	if err != nil {
 		return nil
 	}

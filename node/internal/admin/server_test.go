@@ -23,8 +23,8 @@ import (
 
 // Show returns the node's snapshot over the socket.
 func TestShow(t *testing.T) {
-	p := newWorld(t).picture(t)
-	client, _ := serve(t, &fakeNode{picture: p})
+	p := newWorld(t).snapshot(t)
+	client, _ := serve(t, &fakeNode{snapshot: p})
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
 	testutil.NoError(t, err)
 	wantMessage(t, got, snapshotOf(p))
@@ -32,7 +32,7 @@ func TestShow(t *testing.T) {
 
 // Even the largest possible state fits in a response, with all 1536 peers that a view can hold.
 func TestShowFull(t *testing.T) {
-	client, _ := serve(t, &fakeNode{picture: newWorld(t).full(t)})
+	client, _ := serve(t, &fakeNode{snapshot: newWorld(t).full(t)})
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
 	testutil.NoError(t, err)
 	if len(got.GetPeers()) != 1536 {
@@ -43,7 +43,7 @@ func TestShowFull(t *testing.T) {
 // Nominate passes the request to the node with the default mode, and returns the node's token and nomination.
 func TestNominate(t *testing.T) {
 	w := newWorld(t)
-	node := &fakeNode{picture: w.picture(t), token: w.serverToken, result: w.nomination(w.serverToken)}
+	node := &fakeNode{snapshot: w.snapshot(t), token: w.serverToken, result: w.nomination(w.serverToken)}
 	client, _ := serve(t, node)
 	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{TtlS: 60, Uses: 2, Label: "shelf"})
 	testutil.NoError(t, err)
@@ -53,14 +53,14 @@ func TestNominate(t *testing.T) {
 	if got.GetToken() != w.serverToken.Reveal() {
 		t.Errorf("got token %q, want the one that the node issued", got.GetToken())
 	}
-	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.picture)))
+	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.snapshot)))
 }
 
 // Tokens lists both nominations in the node's snapshot: the server token and dan's client token.
 func TestTokens(t *testing.T) {
 	w := newWorld(t)
-	p := w.picture(t)
-	client, _ := serve(t, &fakeNode{picture: p})
+	p := w.snapshot(t)
+	client, _ := serve(t, &fakeNode{snapshot: p})
 	got, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
 	testutil.NoError(t, err)
 	wantMessage(t, got, &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
@@ -69,7 +69,7 @@ func TestTokens(t *testing.T) {
 }
 
 func TestTokensWithoutNetwork(t *testing.T) {
-	client, _ := serve(t, &fakeNode{picture: newWorld(t).bare()})
+	client, _ := serve(t, &fakeNode{snapshot: newWorld(t).bare()})
 	_, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
 	wantStatus(t, err, codes.FailedPrecondition, "this node has not joined a network")
 }
@@ -77,7 +77,7 @@ func TestTokensWithoutNetwork(t *testing.T) {
 // RevokeToken passes an ID prefix to the node and returns the revoked nomination. It refuses an empty ID.
 func TestRevokeToken(t *testing.T) {
 	w := newWorld(t)
-	node := &fakeNode{picture: w.picture(t), result: w.nomination(w.serverToken).Revoked(noon)}
+	node := &fakeNode{snapshot: w.snapshot(t), result: w.nomination(w.serverToken).Revoked(noon)}
 	client, _ := serve(t, node)
 	got, err := client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{TokenId: "0a1b"})
 	testutil.NoError(t, err)
@@ -130,9 +130,9 @@ func TestLeave(t *testing.T) {
 func TestEvents(t *testing.T) {
 	w := newWorld(t)
 	client, ring := serve(t, &fakeNode{})
-	ring.Add(time.Now().Add(-time.Hour), gossip.Notice{Kind: gossip.KindNominated, Severity: gossip.Info, Detail: "long ago"})
+	ring.Add(time.Now().Add(-time.Hour), gossip.Event{Kind: gossip.KindNominated, Severity: gossip.Info, Detail: "long ago"})
 	now := time.Now()
-	ring.Add(now, gossip.Notice{Kind: gossip.KindDead, Severity: gossip.Warning, Peer: w.bob.ID(), Name: "node-b", Detail: "silent"})
+	ring.Add(now, gossip.Event{Kind: gossip.KindDead, Severity: gossip.Warning, Peer: w.bob.ID(), Name: "node-b", Detail: "silent"})
 	want := []*adminpb.Event{
 		{Seq: 1, TimeMs: now.Add(-time.Hour).UnixMilli(), Kind: "nominated", Severity: "info", Detail: "long ago"},
 		{Seq: 2, TimeMs: now.UnixMilli(), Kind: "dead", Severity: "warning", Peer: w.bob.ID().String(), Name: "node-b", Detail: "silent"},
@@ -164,7 +164,7 @@ func TestEvents(t *testing.T) {
 
 // Closing the ring ends the Events and Watch streams without an error, after the last event has been delivered.
 func TestStreamsEndWithTheRing(t *testing.T) {
-	client, ring := serve(t, &fakeNode{picture: newWorld(t).bare()})
+	client, ring := serve(t, &fakeNode{snapshot: newWorld(t).bare()})
 	events, err := client.Events(t.Context(), &adminpb.EventsRequest{Follow: true})
 	testutil.NoError(t, err)
 	watch, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
@@ -172,13 +172,13 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 	// Receive a message on each stream, to be sure that both are running.
 	_, err = watch.Recv()
 	testutil.NoError(t, err)
-	ring.Add(noon, noticeWith("first"))
+	ring.Add(noon, eventWith("first"))
 	got, err := events.Recv()
 	testutil.NoError(t, err)
 	if got.GetDetail() != "first" {
 		t.Errorf("got %v, want the event \"first\"", got)
 	}
-	ring.Add(noon, noticeWith("last"))
+	ring.Add(noon, eventWith("last"))
 	ring.Close()
 	ring.Close() // a second call is harmless
 	got, err = events.Recv()
@@ -196,14 +196,14 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 
 // Watch sends a snapshot at once, and another one after the node's state has changed.
 func TestWatch(t *testing.T) {
-	node := &fakeNode{picture: newWorld(t).bare()}
+	node := &fakeNode{snapshot: newWorld(t).bare()}
 	client, _ := serve(t, node)
 	stream, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
 	testutil.NoError(t, err)
 	_, err = stream.Recv()
 	testutil.NoError(t, err)
 	node.mu.Lock()
-	node.picture.Name = "renamed"
+	node.snapshot.Name = "renamed"
 	node.mu.Unlock()
 	node.turn.Add(1) // signals the change
 	got, err := stream.Recv()
@@ -318,11 +318,11 @@ func TestNominateSucceedsWithoutNames(t *testing.T) {
 // A nameless node fails every request for a snapshot, from which names are taken.
 type nameless struct{ *fakeNode }
 
-func (nameless) Picture(context.Context) (Picture, error) { return Picture{}, ErrBusy }
+func (nameless) Snapshot(context.Context) (Snapshot, error) { return Snapshot{}, ErrBusy }
 
 // Counters lists the fake node's two counters in order. The second one is for a single gRPC method.
 func TestCounters(t *testing.T) {
-	client, _ := serve(t, &fakeNode{picture: newWorld(t).picture(t)})
+	client, _ := serve(t, &fakeNode{snapshot: newWorld(t).snapshot(t)})
 	got, err := client.Counters(t.Context(), &adminpb.CountersRequest{})
 	testutil.NoError(t, err)
 	if c := got.GetCounters(); len(c) != 2 || c[1].GetName() != "asked" || c[1].GetMethod() != "/g2g.v1.Gossip/Ping" || c[1].GetValue() != 5 {

@@ -21,7 +21,7 @@ import (
 
 // snapshotOf converts p to its admin API form. Ages are as of p.Now, and states are those of the
 // latest failure detection pass.
-func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
+func snapshotOf(p Snapshot, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	s.Self.Balancers = balancers
 
@@ -48,7 +48,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 		local.InboundError = g.InboundError
 		local.Connecting = g.Relay.Starting
 		local.Missing = lossOf(p.Now, g.Missing)
-		local.OldPeers = lists.Map(g.OldPeers, func(c *view.Contact) string { return c.Name })
+		local.OldPeers = lists.Map(g.OldPeers, func(c *view.MemberRecord) string { return c.Name })
 		if g.TokenExpiry != 0 {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}
@@ -77,7 +77,7 @@ func lossOf(now time.Time, missing []gossip.Missing) *health.Loss {
 }
 
 // Findings diagnoses the node in p. The result is the same as in the admin API's snapshot.
-func Findings(p Picture) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
+func Findings(p Snapshot) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
 
 // fit drops details from s until it fits in MaxMessage, because a partial snapshot is better than
 // none. Only a view that is full of maximum-size member records needs this.
@@ -113,7 +113,7 @@ func byName(peers []gossip.Peer) []gossip.Peer {
 }
 
 // selfOf converts the node's own state. The fields about a network stay empty until the node has joined one.
-func selfOf(p Picture) *adminpb.Self {
+func selfOf(p Snapshot) *adminpb.Self {
 	self := &adminpb.Self{
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, Release: p.Release, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
 		Pid:  count(os.Getpid()),
@@ -138,9 +138,9 @@ func selfOf(p Picture) *adminpb.Self {
 	self.GossipAddress = p.GossipAddress
 	self.RegisterAddress = p.RegisterAddress
 	self.Observed = g.Observed
-	if g.Contact != nil {
-		self.Advertised = g.Contact.Addresses
-		self.Offers = offersOf(g.Contact.AllOffers())
+	if g.MemberRecord != nil {
+		self.Advertised = g.MemberRecord.Addresses
+		self.Offers = offersOf(g.MemberRecord.AllOffers())
 	}
 
 	self.AllowanceMs = millis(g.Bound.Slack)
@@ -151,7 +151,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.MeanMs = floatMillis(g.Bound.Mean)
 	self.SdMs = floatMillis(g.Bound.StdDev)
 
-	self.Leaf = certificateOf(p.Leaf)
+	self.Leaf = certificateOf(p.Certificate)
 	self.Signature = ownSignatureOf(p)
 	self.DataHash = hashText(g.DataHash)
 	self.DataSync = string(g.DataSync)
@@ -180,27 +180,27 @@ func selfOf(p Picture) *adminpb.Self {
 }
 
 // ownSignatureOf converts the data signature of a node that has joined a network.
-func ownSignatureOf(p Picture) *adminpb.Signature {
+func ownSignatureOf(p Snapshot) *adminpb.Signature {
 	g := p.Gossip
 	own := &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 { // the node has published a heartbeat
 		own.AgeMs = millis(currentAge(p, g.Age))
 	}
-	if mean, ok := meanDistance(g.Peers); ok {
+	if mean, ok := meanDivergence(g.Peers); ok {
 		own.MeanDistance = &mean
 	}
 	return own
 }
 
 // currentAge advances an age from the time of the state machine's snapshot to p.Now.
-func currentAge(p Picture, age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
+func currentAge(p Snapshot, age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
 
-// meanDistance returns the mean divergence of the server-mode peers that are neither dead nor left.
-func meanDistance(peers []gossip.Peer) (mean float64, ok bool) {
+// meanDivergence returns the mean divergence of the server-mode peers that are neither dead nor left.
+func meanDivergence(peers []gossip.Peer) (mean float64, ok bool) {
 	n := 0
 	for _, p := range peers {
 		if p.Comparable && p.Mode == pki.Server && !p.State.Fallen() {
-			mean, n = mean+p.Distance, n+1
+			mean, n = mean+p.Divergence, n+1
 		}
 	}
 	if n == 0 {
@@ -219,10 +219,10 @@ func clientsOf(peers []gossip.Peer) (n uint32) {
 	return n
 }
 
-func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
+func peerOf(p Snapshot, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	// The member record has only the epoch and the expiry of a certificate. A handshake shows more, but may be outdated.
-	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds}
-	if shown, ok := p.Leaves[peer.ID]; ok && shown.Epoch >= peer.Epoch {
+	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.CertificateEnds}
+	if shown, ok := p.Certificates[peer.ID]; ok && shown.Epoch >= peer.Epoch {
 		cert = certificateOf(shown)
 	}
 
@@ -231,7 +231,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(currentAge(p, peer.Age)), DelayMs: millis(peer.Delay),
 		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses),
 		Failures: count(peer.Failures), Suspect: peer.Suspect,
-		Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,
+		Sequence: peer.HeartbeatSequence, Leaf: cert, Services: peer.Seeds, Serves: peer.Serves,
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
@@ -242,7 +242,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Verdict = verdictOf(peer)
 	out.Roles = peer.Roles.Names()
 	out.MemberAddress = sockets.MemberAddress(peer.ID).String()
-	out.Relays = relays.of(peer.Contact)
+	out.Relays = relays.of(peer.MemberRecord)
 	out.OffersRelay = peer.OffersRelay
 
 	dials := p.Dials[peer.ID]
@@ -259,12 +259,12 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.DataSync = string(peer.DataSync)
 
 	if path := peer.Path; path.N > 0 { // the RTT has been measured
-		out.LatencyMs = new(floatMillis(path.Distance))
+		out.LatencyMs = new(floatMillis(path.RTT))
 		out.MedianMs = new(floatMillis(path.Median))
 		out.P99Ms = new(floatMillis(path.P99))
 	}
 	if peer.Comparable {
-		out.Distance = &peer.Distance
+		out.Distance = &peer.Divergence
 	}
 	if !peer.Chain.IsZero() {
 		out.NominatedBy = peer.Chain.Nominator().String()
@@ -280,7 +280,7 @@ func modeOf(c pki.Chain) string {
 }
 
 // certificateOf converts the claims of a certificate. Claims without an expiry yield only their epoch.
-func certificateOf(c pki.LeafClaims) *adminpb.Leaf {
+func certificateOf(c pki.CertificateClaims) *adminpb.Leaf {
 	if c.NotAfter.IsZero() {
 		return &adminpb.Leaf{Epoch: c.Epoch}
 	}

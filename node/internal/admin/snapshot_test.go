@@ -66,11 +66,11 @@ func wantFinding(t *testing.T, s *adminpb.Snapshot, kind health.Kind) []*adminpb
 	return findings
 }
 
-// snapshotOf converts the node and its peers from world.picture. Heartbeat ages grow by the second that has
+// snapshotOf converts the node and its peers from world.snapshot. Heartbeat ages grow by the second that has
 // passed since the gossip snapshot.
 func TestSnapshotOf(t *testing.T) {
 	w := newWorld(t)
-	got := snapshotOf(w.picture(t))
+	got := snapshotOf(w.snapshot(t))
 	wantMessage(t, got.GetSelf(), &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Network: w.genesis.Network().String(), NetworkName: "testnet", Mode: "server",
 		MemberAddress: sockets.MemberAddress(w.ada.ID()).String(),
@@ -102,8 +102,8 @@ func TestSnapshotOf(t *testing.T) {
 
 // A node without a heartbeat or member record shows neither, and a clock that was set back causes no negative ages.
 func TestSnapshotBeforeTheFirstSignature(t *testing.T) {
-	p := newWorld(t).picture(t)
-	p.Gossip.Sequence, p.Gossip.Age, p.Gossip.Contact = 0, 0, nil
+	p := newWorld(t).snapshot(t)
+	p.Gossip.Sequence, p.Gossip.Age, p.Gossip.MemberRecord = 0, 0, nil
 	p.Now = noon.Add(-time.Hour) // the clock was set back after the gossip snapshot
 	got := snapshotOf(p)
 	wantMessage(t, got.GetSelf().GetSignature(), &adminpb.Signature{})
@@ -124,8 +124,8 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 }
 
 // bare returns the state of a node that has not joined a network.
-func (w world) bare() Picture {
-	return Picture{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
+func (w world) bare() Snapshot {
+	return Snapshot{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
 }
 
 // nominationOf converts every field, and leaves the names empty if they are unknown.
@@ -138,15 +138,15 @@ func TestNominationOf(t *testing.T) {
 		NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, RevokedAt: noon.Unix() + 9, For: w.bob.ID().String(), Label: "shelf",
 		MayNominate: true, Users: []*adminpb.TokenUse{{Id: w.bob.ID().String(), Name: "node-b", Time: noon.Unix() + 5}},
 	}
-	wantMessage(t, nominationOf(n, namesOf(w.picture(t))), want)
+	wantMessage(t, nominationOf(n, namesOf(w.snapshot(t))), want)
 	want.NominatorName, want.Users[0].Name = "", ""
 	wantMessage(t, nominationOf(n, nil), want)
 }
 
 // full returns the largest possible state: a full view, with the longest chains and addresses that fit a member record.
-func (w world) full(t *testing.T) Picture {
+func (w world) full(t *testing.T) Snapshot {
 	t.Helper()
-	p := w.picture(t)
+	p := w.snapshot(t)
 	chain, last := w.adaChain, w.ada
 	for chain.Depth() < pki.MaxDepth {
 		next := testIdentity(t, fmt.Sprint("link ", chain.Depth()))
@@ -163,9 +163,9 @@ func (w world) full(t *testing.T) Picture {
 	}
 	p.Gossip.Peers = nil
 	for i := range view.MaxServers + view.MaxFallen + view.MaxClients {
-		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{Contact: &view.Contact{
+		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{MemberRecord: &view.MemberRecord{
 			ID: pki.ID{byte(i >> 8), byte(i)}, Name: strings.Repeat("n", pki.MaxName), Mode: pki.Server, Chain: chain,
-			Addresses: longAddresses(view.MaxAddresses), Services: longAddresses(4),
+			Addresses: longAddresses(view.MaxAddresses), Seeds: longAddresses(4),
 		}}})
 	}
 	p.Dials = map[pki.ID]Dials{}
@@ -199,7 +199,7 @@ func TestFullSnapshotFits(t *testing.T) {
 // as many as a node can hold, it omits the users.
 func TestFullTokensFit(t *testing.T) {
 	w := newWorld(t)
-	p := w.picture(t)
+	p := w.snapshot(t)
 	n := w.nomination(w.serverToken)
 	n.Label = strings.Repeat("x", pki.MaxLabel)
 	n.Users = nil
@@ -208,7 +208,7 @@ func TestFullTokensFit(t *testing.T) {
 	for i := range pki.MaxUsers {
 		id := pki.ID{byte(i)}
 		n.Users = append(n.Users, pki.TokenUse{Joiner: id, At: noon.Unix()})
-		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{Contact: &view.Contact{ID: id, Name: strings.Repeat("n", pki.MaxName)}}})
+		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{MemberRecord: &view.MemberRecord{ID: id, Name: strings.Repeat("n", pki.MaxName)}}})
 	}
 	for _, c := range []struct{ count, users int }{{500, pki.MaxUsers}, {records.MaxNominations, 0}} {
 		p.Gossip.Nominations = slices.Repeat([]records.SignedNomination{{Nomination: n}}, c.count)

@@ -31,7 +31,7 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	ctx := stream.Context()
 	for {
 		turn := s.node.Turn() // read first, so that the snapshot is at least this new
-		p, err := s.node.Picture(ctx)
+		p, err := s.node.Snapshot(ctx)
 		if err != nil {
 			return err
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-func noticeWith(detail string) gossip.Notice {
-	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
+func eventWith(detail string) gossip.Event {
+	return gossip.Event{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
 }
 
 // started runs f in a goroutine, and returns a channel that receives its result.
@@ -28,12 +28,12 @@ func started(f func() error) <-chan error {
 func TestWatchSkipsForASlowReader(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
-		node := &fakeNode{picture: w.picture(t)}
+		node := &fakeNode{snapshot: w.snapshot(t)}
 		// Each change advances the node's time by a second, so the time of a snapshot shows how many changes it covers.
 		changeState := func() {
 			node.mu.Lock()
 			defer node.mu.Unlock()
-			node.picture.Now = node.picture.Now.Add(time.Second)
+			node.snapshot.Now = node.snapshot.Now.Add(time.Second)
 			node.turn.Add(1)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -65,7 +65,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 func TestWatchRate(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
-		node := &fakeNode{picture: w.picture(t)}
+		node := &fakeNode{snapshot: w.snapshot(t)}
 		stream := newStream[adminpb.Snapshot](t.Context())
 		s := service{node: node, ring: core.NewEventRing(), past: NewHistory()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
@@ -108,8 +108,8 @@ func TestWatchRate(t *testing.T) {
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: core.NewEventRing()}
-		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("long ago"))
-		s.ring.Add(time.Now().Add(-time.Second), noticeWith("just now"))
+		s.ring.Add(time.Now().Add(-time.Hour), eventWith("long ago"))
+		s.ring.Add(time.Now().Add(-time.Second), eventWith("just now"))
 		stream := newStream[adminpb.Event](t.Context())
 		end := started(func() error {
 			return s.Events(&adminpb.EventsRequest{Follow: true, SinceMs: 60_000}, stream)
@@ -118,7 +118,7 @@ func TestFollowLosesNothing(t *testing.T) {
 			t.Fatalf("the first event is %d, want 2: 1 is too old", got)
 		}
 		for seq := uint64(3); seq < 3+2*core.FollowBatch; seq++ {
-			s.ring.Add(time.Now(), noticeWith(""))
+			s.ring.Add(time.Now(), eventWith(""))
 			if seq%3 == 0 { // lets the server run now and then, while the reader falls behind
 				synctest.Wait()
 			}
@@ -130,7 +130,7 @@ func TestFollowLosesNothing(t *testing.T) {
 		}
 		synctest.Wait()
 		// A new event is delivered even if it seems too old, and even if the ring is closed right after it.
-		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("a clock was set back"))
+		s.ring.Add(time.Now().Add(-time.Hour), eventWith("a clock was set back"))
 		s.ring.Close()
 		if got := (<-stream.out).GetSeq(); got != 3+2*core.FollowBatch {
 			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*core.FollowBatch)
@@ -146,7 +146,7 @@ func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: core.NewEventRing()}
 		for range RingSize + 7 { // events dropped before the reader arrived are not a gap
-			s.ring.Add(time.Now(), noticeWith(""))
+			s.ring.Add(time.Now(), eventWith(""))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Event](ctx)
@@ -156,7 +156,7 @@ func TestFollowReportsAGap(t *testing.T) {
 		}
 		synctest.Wait()      // a batch is taken, and its second event waits for the reader
 		for range RingSize { // replaces every event in the ring
-			s.ring.Add(time.Now(), noticeWith(""))
+			s.ring.Add(time.Now(), eventWith(""))
 		}
 		for seq := uint64(9); seq < 8+core.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {

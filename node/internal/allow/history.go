@@ -11,8 +11,8 @@ import (
 // no authority outside its own branch, so an evicted identity can join again elsewhere and be a member.
 // The history lets allow lists refuse it all the same. A nil *History is empty.
 type History struct {
-	set       *pki.Rulings
-	about     map[subject][]pki.Ruling // the records that evict
+	set       *pki.Revocations
+	about     map[subject][]pki.Revocation // the records that evict
 	evictions map[pki.ID][]eviction
 }
 
@@ -30,8 +30,8 @@ type eviction struct {
 }
 
 // NewHistory returns an empty history for the given revocation records.
-func NewHistory(records []pki.Ruling) *History {
-	h := &History{set: pki.NewRulings(records), about: map[subject][]pki.Ruling{}, evictions: map[pki.ID][]eviction{}}
+func NewHistory(records []pki.Revocation) *History {
+	h := &History{set: pki.NewRevocations(records), about: map[subject][]pki.Revocation{}, evictions: map[pki.ID][]eviction{}}
 	for _, r := range records {
 		if s := (subject{r.Node, r.Token}); r.Out {
 			h.about[s] = append(h.about[s], r)
@@ -69,7 +69,7 @@ func (h *History) Add(used pki.Chain) {
 // those of evicted signers, because the eviction of a signer must not give anyone access.
 func (h *History) evicting(c pki.Chain, s subject) (times []int64) {
 	for _, r := range h.about[s] {
-		if _, err := pki.NewRulings([]pki.Ruling{r}).Judge(c); err != nil {
+		if _, err := pki.NewRevocations([]pki.Revocation{r}).Judge(c); err != nil {
 			times = append(times, SignedAt(r))
 		}
 	}
@@ -116,4 +116,4 @@ func (h *History) Evaded(current pki.Chain) (chains []pki.Chain) {
 var lastTime = uint64(time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli())
 
 // SignedAt returns the time in a record's version, in Unix milliseconds. It is positive.
-func SignedAt(r pki.Ruling) int64 { return int64(min(max(r.Version, 1), lastTime)) } //nolint:gosec // limited
+func SignedAt(r pki.Revocation) int64 { return int64(min(max(r.Version, 1), lastTime)) } //nolint:gosec // limited

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Condition says why a provider gets fewer calls than its distance alone would give it.
+// A Condition says why a provider gets fewer calls than its RTT alone would give it.
 type Condition string
 
 // The conditions. The empty one means that nothing holds the provider back.
@@ -99,7 +99,7 @@ func (p *Policy) fadeUsage(elapsed time.Duration) {
 	}
 }
 
-// condition returns why the provider gets fewer calls than its distance would give it, or "".
+// condition returns why the provider gets fewer calls than its RTT would give it, or "".
 func (v *Provider) condition(now time.Time) (c Condition) {
 	switch {
 	case v.Unhealthy, v.Draining:

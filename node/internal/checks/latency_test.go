@@ -68,7 +68,7 @@ func workedExample(t *testing.T) string {
 		names[id] = p.name
 		peers = append(peers, latency.Peer{ID: id, Estimate: s.Estimate(time.Unix(0, 0))})
 		sorted := slices.Sorted(slices.Values(p.rtts))
-		if got := float64(peers[i].Distance) / 1e6; math.Abs(got-sorted[0]) > 1e-9 {
+		if got := float64(peers[i].RTT) / 1e6; math.Abs(got-sorted[0]) > 1e-9 {
 			t.Errorf("%s: got distance %g, want %g: the 20th percentile of five samples is the lowest", p.name, got, sorted[0])
 		}
 		jitters = append(jitters, (sorted[3]-sorted[0])/2)
@@ -76,10 +76,10 @@ func workedExample(t *testing.T) string {
 	}
 	offset := slices.Sorted(slices.Values(jitters[:3]))[1] / latency.Floor // ann, bob and cleo are the nearest
 	for i, p := range peers {
-		logs = append(logs, math.Log(float64(p.Distance)/1e6+offset))
+		logs = append(logs, math.Log(float64(p.RTT)/1e6+offset))
 		fmt.Fprintf(&b, "%s %.3f |\n", rows[i], logs[i])
 	}
-	near := slices.SortedFunc(slices.Values(peers), func(a, b latency.Peer) int { return int(a.Distance - b.Distance) })
+	near := slices.SortedFunc(slices.Values(peers), func(a, b latency.Peer) int { return int(a.RTT - b.RTT) })
 	if got := float64(latency.WaitingOf(near)) / 1e6; math.Abs(got-offset) > 1e-5 {
 		t.Errorf("WaitingOf = %g, want %g from the page's formula", got, offset)
 	}

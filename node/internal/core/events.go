@@ -60,7 +60,7 @@ func NewEventLog(log *slog.Logger) *EventLog {
 func (l *EventLog) Count(kind gossip.Kind) uint64 { return l.counts[kind].Load() }
 
 // Emit records an event. The log entry also gets the key-value pairs in attrs.
-func (l *EventLog) Emit(event gossip.Notice, attrs ...any) {
+func (l *EventLog) Emit(event gossip.Event, attrs ...any) {
 	// An event about a signed record is only an audit entry. It is neither counted nor added to the ring.
 	if r := event.Record; r != nil {
 		if r.Trusted || l.Trail.Admit(audit.Key{Action: event.Detail, Peer: r.Signer, Service: r.Subject}) {
@@ -102,7 +102,7 @@ func (l *EventLog) Emit(event gossip.Notice, attrs ...any) {
 
 // AuditDenial passes a denial that gets no event to the audit trail, whose limits apply to each member,
 // so that one member's denials cannot hide another's. The attributes are those of Emit.
-func (l *EventLog) AuditDenial(event gossip.Notice, attrs ...any) {
+func (l *EventLog) AuditDenial(event gossip.Event, attrs ...any) {
 	k := audit.Key{Action: string(event.Kind), Peer: event.Peer}
 	if len(attrs) == 2 && attrs[0] == "service" {
 		k.Service = fmt.Sprint(attrs[1])
@@ -114,7 +114,7 @@ func (l *EventLog) AuditDenial(event gossip.Notice, attrs ...any) {
 
 // admit reports whether an event is within its rate limit. If so, it appends the number of events
 // that were suppressed before it to the event's detail.
-func (l *EventLog) admit(event *gossip.Notice) bool {
+func (l *EventLog) admit(event *gossip.Event) bool {
 	limit := l.limiters[event.Kind]
 	switch {
 	case limit == nil:

@@ -23,9 +23,9 @@ const (
 // KindGap is the kind of the event that replaces events dropped because a reader fell behind.
 const KindGap gossip.Kind = "gap"
 
-// A LoggedEvent is a [gossip.Notice] with a sequence number and a timestamp.
+// A LoggedEvent is an [gossip.Event] with a sequence number and a timestamp.
 type LoggedEvent struct {
-	gossip.Notice
+	gossip.Event
 	Seq  uint64 // consecutive, starting at 1
 	Time time.Time
 }
@@ -49,12 +49,12 @@ func NewEventRing() *EventRing {
 }
 
 // Add appends an event, replacing the oldest if the ring is full.
-func (r *EventRing) Add(now time.Time, n gossip.Notice) {
+func (r *EventRing) Add(now time.Time, n gossip.Event) {
 	n.Detail = strings.ToValidUTF8(n.Detail[:min(len(n.Detail), MaxDetail)], "\uFFFD")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last++
-	e := LoggedEvent{Notice: n, Seq: r.last, Time: now.Round(0)} // wall clock only: the monotonic clock stops during suspend
+	e := LoggedEvent{Event: n, Seq: r.last, Time: now.Round(0)} // wall clock only: the monotonic clock stops during suspend
 	if len(r.events) < RingSize {
 		r.events = append(r.events, e)
 	} else {
@@ -180,7 +180,7 @@ func (r *EventRing) FollowRecent(ctx context.Context, age time.Duration) iter.Se
 
 // gap returns the event that replaces n dropped events, the last of which is seq.
 func gap(seq, n uint64) LoggedEvent {
-	return LoggedEvent{Seq: seq, Time: time.Now(), Notice: gossip.Notice{
+	return LoggedEvent{Seq: seq, Time: time.Now(), Event: gossip.Event{
 		Kind: KindGap, Severity: gossip.Warning,
 		Detail: fmt.Sprintf("%d events were dropped because the reader fell behind", n),
 	}}

@@ -10,8 +10,8 @@ import (
 
 var noon = time.Unix(1_790_000_000, 0).UTC()
 
-func noticeWith(detail string) gossip.Notice {
-	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
+func eventWith(detail string) gossip.Event {
+	return gossip.Event{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
 }
 
 // seqs returns the first and the last sequence number of events, and their count.
@@ -40,11 +40,11 @@ func TestRingKeepsTheLatest(t *testing.T) {
 	r := NewEventRing()
 	wantSeqs(t, r.Since(0, noon), 0, 0)
 	for i := range 3 {
-		r.Add(noon.Add(time.Duration(i)*time.Second), noticeWith(""))
+		r.Add(noon.Add(time.Duration(i)*time.Second), eventWith(""))
 	}
 	wantSeqs(t, r.Since(0, noon), 1, 3)
 	for range RingSize {
-		r.Add(noon, noticeWith(""))
+		r.Add(noon, eventWith(""))
 	}
 	wantSeqs(t, r.Since(0, noon), 4, RingSize+3) // the first three were replaced
 	if len(r.events) != RingSize {
@@ -56,7 +56,7 @@ func TestRingKeepsTheLatest(t *testing.T) {
 func TestRingSince(t *testing.T) {
 	r := NewEventRing()
 	for i := range 10 {
-		r.Add(noon.Add(time.Duration(i)*time.Second), noticeWith(""))
+		r.Add(noon.Add(time.Duration(i)*time.Second), eventWith(""))
 	}
 	now := noon.Add(9 * time.Second)
 	wantSeqs(t, r.Since(3*time.Second, now), 8, 10) // 2 s, 1 s and 0 s old; an age of exactly 3 s is excluded
@@ -68,7 +68,7 @@ func TestRingSince(t *testing.T) {
 func TestRingNext(t *testing.T) {
 	r := NewEventRing()
 	for range RingSize + 5 { // drops events 1 to 5
-		r.Add(noon, noticeWith(""))
+		r.Add(noon, eventWith(""))
 	}
 	for _, c := range []struct {
 		name                 string
@@ -102,15 +102,15 @@ func TestRingSignalsNewEvents(t *testing.T) {
 		t.Fatal("an empty ring signaled a new event")
 	default:
 	}
-	r.Add(noon, noticeWith(""))
+	r.Add(noon, eventWith(""))
 	<-more // blocks forever unless Add has closed the channel
 }
 
 // An event's detail is truncated to MaxDetail and made valid UTF-8.
 func TestRingBoundsDetails(t *testing.T) {
 	r := NewEventRing()
-	r.Add(noon, noticeWith(strings.Repeat("x", MaxDetail+1)))
-	r.Add(noon, noticeWith("bad \xff"))
+	r.Add(noon, eventWith(strings.Repeat("x", MaxDetail+1)))
+	r.Add(noon, eventWith("bad \xff"))
 	events := r.Since(0, noon)
 	if got := len(events[0].Detail); got != MaxDetail {
 		t.Errorf("the detail has %d bytes, want %d", got, MaxDetail)

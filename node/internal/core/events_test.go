@@ -15,9 +15,9 @@ import (
 func TestHandlerFailuresDoNotFloodTheEventLog(t *testing.T) {
 	log := NewEventLog(slog.New(slog.DiscardHandler))
 	for range EventBurst + 20 {
-		log.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: "it failed"})
+		log.Emit(gossip.Event{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: "it failed"})
 	}
-	log.Emit(gossip.Notice{Kind: gossip.KindRefused, Severity: gossip.Warning})
+	log.Emit(gossip.Event{Kind: gossip.KindRefused, Severity: gossip.Warning})
 	// The ring has the first EventBurst failures, and the one refusal.
 	if listed := log.Ring.Latest(); listed != EventBurst+1 {
 		t.Errorf("%d events are listed, want %d", listed, EventBurst+1)
@@ -31,8 +31,8 @@ func TestFloodFromOneMemberDoesNotHideOthers(t *testing.T) {
 	log := NewEventLog(slog.New(slog.NewTextHandler(&out, nil)))
 	// emit records a denial of a peer and a grant about a subject.
 	emit := func(peer pki.ID, service, subject string) {
-		log.Emit(gossip.Notice{Kind: gossip.KindDenied, Peer: peer}, "service", service)
-		log.Emit(gossip.Notice{Detail: "grant signed", Record: &records.Audit{Signer: pki.ID{9}, Subject: subject, Attrs: []any{"peer", subject}}})
+		log.Emit(gossip.Event{Kind: gossip.KindDenied, Peer: peer}, "service", service)
+		log.Emit(gossip.Event{Detail: "grant signed", Record: &records.Audit{Signer: pki.ID{9}, Subject: subject, Attrs: []any{"peer", subject}}})
 	}
 	// The event log takes EventBurst denials, and the audit trail MaxPerKey more. The last 7 are suppressed.
 	for range EventBurst + audit.MaxPerKey + 7 {

@@ -307,8 +307,8 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 		close(j.done)
 	}
 	l.turns.Add(1)
-	l.holdRemovals(&effects.Notices) // the hooks have already enforced the removals; only their events wait
-	for _, event := range effects.Notices {
+	l.holdRemovals(&effects.Events) // the hooks have already enforced the removals; only their events wait
+	for _, event := range effects.Events {
 		l.Events.Emit(event)
 	}
 }

@@ -27,7 +27,7 @@ type batch struct {
 	hastenedAt time.Time // when a caller first needed it; see writer.postpones
 	withheld   gossip.Withheld
 	sends      []gossip.Send
-	events     []gossip.Notice
+	events     []gossip.Event
 
 	// Set by the event loop before it closes done.
 	result error

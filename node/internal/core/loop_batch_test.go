@@ -36,7 +36,7 @@ func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
 	drop := gossip.Save{DropNominations: []pki.TokenID{nominations[0].TokenID()}}
 	b := core.NewBatch()
 	for _, s := range []gossip.Save{
-		{Own: &gossip.Own{Sequence: 1}, Services: []string{"a:1"}, ServicesChanged: true},
+		{Own: &gossip.Own{Sequence: 1}, AddedSeeds: []string{"a:1"}, AddedSeedsChanged: true},
 		{Nominations: nominations, Claims: []records.ClaimRecord{{Token: nominations[0].TokenID(), Chain: []byte{1}}}},
 		{Own: &gossip.Own{Sequence: 2}, Claims: []records.ClaimRecord{{Token: nominations[1].TokenID(), Chain: []byte{2}}}},
 		drop,

@@ -120,8 +120,8 @@ func (l *Loop) finish(s gossip.Send, begun time.Time, resp gossip.Message, err e
 		}
 		m.Fail(now, s.Call, l.network.Classify(s.To, begun, err))
 		l.called(now, err)
-		if transport.LeafRefused(err) {
-			m.LeafRefused(now)
+		if transport.CertificateRefused(err) {
+			m.CertificateRefused(now)
 		}
 		if why, rejected := transport.Rejected(err); rejected {
 			m.Rejected(now, s.To, why)

@@ -79,7 +79,7 @@ func (l *Loop) runOperation(now time.Time, m *gossip.Machine, op Operation) (*ba
 		b.operations++
 		b.withheld.Add(e)
 		moveIf(&b.sends, &e.Sends, gossip.Send.CarriesRecords)
-		moveIf(&b.events, &e.Notices, isTokenEvent)
+		moveIf(&b.events, &e.Events, isTokenEvent)
 	}
 	b.hasten()
 	l.apply(e, nil)
@@ -115,15 +115,15 @@ func (w *writer) withoutUnsaved(msg gossip.Message) gossip.Message {
 	return msg
 }
 
-func isTokenEvent(e gossip.Notice) bool {
+func isTokenEvent(e gossip.Event) bool {
 	return e.Kind == gossip.KindNominated || e.Kind == gossip.KindAdmitted || e.Kind == gossip.KindRevoked
 }
 
-func isDelivery(e gossip.Notice) bool { return e.Kind == gossip.KindBroadcast }
+func isDelivery(e gossip.Event) bool { return e.Kind == gossip.KindBroadcast }
 
 // emit emits events that have waited for the disk, except for broadcasts whose senders have lost
 // their membership in the meantime, and those from before a restore.
-func (l *Loop) emit(events []gossip.Notice) {
+func (l *Loop) emit(events []gossip.Event) {
 	for _, e := range events {
 		if l.skipRestored(e) {
 			continue
@@ -137,7 +137,7 @@ func (l *Loop) emit(events []gossip.Notice) {
 
 // skipRestored reports whether e is a broadcast from before the latest restore, and logs it if so.
 // The node may have delivered it after the backup was made.
-func (l *Loop) skipRestored(e gossip.Notice) bool {
+func (l *Loop) skipRestored(e gossip.Event) bool {
 	restored := l.Dir.RestoredAt()
 	if restored.After(l.Started) { // the clock has been set back since the restore
 		restored = l.Started
@@ -153,9 +153,9 @@ func (l *Loop) skipRestored(e gossip.Notice) bool {
 // deliverExpired delivers the waiting broadcasts that are too old to be accepted again after a
 // crash. This limits their number if the disk hangs.
 func (l *Loop) deliverExpired(now time.Time) {
-	var expired []gossip.Notice
+	var expired []gossip.Event
 	for _, b := range l.disk.pending() {
-		moveIf(&expired, &b.events, func(e gossip.Notice) bool {
+		moveIf(&expired, &b.events, func(e gossip.Event) bool {
 			return isDelivery(e) && records.BroadcastExpired(e.Number, now)
 		})
 	}
@@ -165,9 +165,9 @@ func (l *Loop) deliverExpired(now time.Time) {
 // postponeDeliveries leaves the peers' broadcasts that still wait for the disk to the node's next
 // run. Event handlers may be gone by the time the write ends.
 func (l *Loop) postponeDeliveries() {
-	var waiting []gossip.Notice
+	var waiting []gossip.Event
 	for _, b := range l.disk.pending() {
-		moveIf(&waiting, &b.events, func(e gossip.Notice) bool { return isDelivery(e) && e.Peer != l.ID })
+		moveIf(&waiting, &b.events, func(e gossip.Event) bool { return isDelivery(e) && e.Peer != l.ID })
 	}
 	for _, e := range waiting {
 		l.machine.PostponeBroadcast(records.BroadcastID{Sender: e.Sender.Subject(), Number: e.Number})

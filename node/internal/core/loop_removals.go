@@ -31,7 +31,7 @@ var errUnsaved = errors.New("this node's disk is slow or not writable, so a cras
 
 // changesAccess reports whether s saves evictions, certificate revocations or grants.
 func changesAccess(s *gossip.Save) bool {
-	return s.Changed[gossip.Rulings] || s.Changed[gossip.Revocations] || s.Changed[gossip.Grants]
+	return s.Changed[gossip.Revocations] || s.Changed[gossip.CertRevocations] || s.Changed[gossip.Grants]
 }
 
 // lastRecords returns the newest pending batch with access records, or nil.
@@ -46,29 +46,29 @@ func (w *writer) lastRecords() *batch {
 
 // holdRemovals moves the events that may report an unsaved removal to its batch. Later events about the
 // same peer follow them, so that handlers see both in order.
-func (l *Loop) holdRemovals(events *[]gossip.Notice) {
+func (l *Loop) holdRemovals(events *[]gossip.Event) {
 	b := l.disk.lastRecords()
 	if b == nil {
 		return
 	}
-	moveIf(&b.events, events, func(e gossip.Notice) bool {
+	moveIf(&b.events, events, func(e gossip.Event) bool {
 		if reportsAccess(e) {
 			return true
 		}
 		return !e.Peer.IsZero() && slices.ContainsFunc(l.disk.pending(), func(b *batch) bool {
-			return slices.ContainsFunc(b.events, func(held gossip.Notice) bool { return reportsAccess(held) && held.Peer == e.Peer })
+			return slices.ContainsFunc(b.events, func(held gossip.Event) bool { return reportsAccess(held) && held.Peer == e.Peer })
 		})
 	})
 	// Too many events wait, so emit early all but the broadcast deliveries and token events.
 	if len(b.events) > maxHeldEvents {
-		var early []gossip.Notice
-		moveIf(&early, &b.events, func(e gossip.Notice) bool { return !isDelivery(e) && !isTokenEvent(e) })
+		var early []gossip.Event
+		moveIf(&early, &b.events, func(e gossip.Event) bool { return !isDelivery(e) && !isTokenEvent(e) })
 		l.emit(early)
 	}
 }
 
 // reportsAccess reports whether e announces a change of membership, roles or a token's validity.
-func reportsAccess(e gossip.Notice) bool {
+func reportsAccess(e gossip.Event) bool {
 	return e.Kind == gossip.KindEvicted || e.Kind == gossip.KindRoles || e.Kind == gossip.KindRevoked || e.Kind == gossip.KindVouched
 }
 

@@ -109,7 +109,7 @@ func (l *Loop) save(e *gossip.Effects) {
 	if !e.Save.IsZero() {
 		b = l.disk.next()
 		b.merge(e.Save)
-		moveIf(&b.events, &e.Notices, isDelivery)
+		moveIf(&b.events, &e.Events, isDelivery)
 	}
 	l.advanceWriter()
 	if e.Save.Own != nil {
@@ -166,7 +166,7 @@ func (l *Loop) startWrite(now time.Time, b *batch) {
 	save := func() error { return l.Dir.Save(b.save) }
 	if b.whole {
 		state := l.machine.Saved()
-		state.Reserve = slices.Clone(state.Reserve) // the machine changes it in place
+		state.AddressCache = slices.Clone(state.AddressCache) // the machine changes it in place
 		save = func() error { return l.Dir.SaveAll(state) }
 	}
 	l.saves.Add(1)
@@ -197,14 +197,14 @@ func (l *Loop) recordResult(now time.Time, b *batch) {
 		if errors.Is(err, store.ErrNoMemory) {
 			advice = "" // the error includes its own advice
 		}
-		l.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: fmt.Sprintf(
+		l.Events.Emit(gossip.Event{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: fmt.Sprintf(
 			"%v%s. Until then, this node keeps its state in memory "+
 				"and cannot issue tokens, admit nodes or revoke access", err, advice)})
 	case err != nil:
 		l.fatal = cmp.Or(l.fatal, err)
 	case wasUnwritable:
 		l.disk.failure.Store(nil)
-		l.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info,
+		l.Events.Emit(gossip.Event{Kind: gossip.KindDisk, Severity: gossip.Info,
 			Detail: "the disk is writable again and all state has been saved"})
 	}
 }

@@ -8,9 +8,9 @@ import (
 
 // A RevocationRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.
 type RevocationRequest struct {
-	gossip.RuleRequest
+	gossip.RevocationRequest
 	DryRun bool     // return the plan without carrying it out
-	Sealed [][]byte // records that the founder key has signed, to be applied as they are
+	Signed [][]byte // records that the founder key has signed, to be applied as they are
 
 	SignedGrants [][]byte // the same for the grants of the plan
 }

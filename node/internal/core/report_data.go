@@ -37,8 +37,8 @@ type SignatureStatus struct {
 	Sequence            uint64        // sequence number of that node's latest heartbeat
 	Age                 time.Duration // age of that heartbeat
 	Published           bool          // false if no data signature is known
-	Distance            float64       // divergence from the local data, from 0 to 1
-	Comparable          bool          // whether Distance is valid
+	Divergence          float64       // divergence from the local data, from 0 to 1
+	Comparable          bool          // whether Divergence is valid
 }
 
 // DataStat describes the samples that a node stores.

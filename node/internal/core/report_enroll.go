@@ -34,9 +34,9 @@ type Founded struct {
 
 // Rotated is the result of a certificate rotation.
 type Rotated struct {
-	Leaf      pki.LeafClaims // the new certificate
-	MinEpoch  uint64         // lowest epoch that peers still accept; set only when revoking
-	Redialled int            // peers reconnected with the new certificate before revoking
+	Certificate pki.CertificateClaims // the new certificate
+	MinEpoch    uint64                // lowest epoch that peers still accept; set only when revoking
+	Redialled   int                   // peers reconnected with the new certificate before revoking
 }
 
 // RegisterAddresses returns the registration addresses for the tokens of a node. Its ports are bound to

@@ -11,7 +11,7 @@ import (
 
 // A RuleStatus is a route or forward in effect.
 type RuleStatus struct {
-	config.Passage
+	config.Rule
 	Running int // calls or tunnels in flight
 
 	// Health is "healthy", "failing", "unhealthy" or "unchecked" for a route, and Error is why the

@@ -39,15 +39,15 @@ type SelfConfig struct {
 // are safe for concurrent use.
 type Self struct {
 	SelfConfig
-	leaf    atomic.Pointer[pki.Leaf]
-	trust   atomic.Pointer[pki.Trust]
-	history atomic.Pointer[allow.History]
-	member  atomic.Pointer[Member]
-	contact atomic.Pointer[view.Contact]
-	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
-	order   publishedOrder
-	silence silence
-	agreed  bool // see isComplete; owned by the event loop
+	certificate  atomic.Pointer[pki.Certificate]
+	trust        atomic.Pointer[pki.Trust]
+	history      atomic.Pointer[allow.History]
+	member       atomic.Pointer[Member]
+	memberRecord atomic.Pointer[view.MemberRecord]
+	hosts        atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
+	order        publishedOrder
+	silence      silence
+	agreed       bool // see isComplete; owned by the event loop
 
 	oldEpochs atomic.Pointer[map[pki.ID]uint64] // see gossip.Machine.OldEpochs
 
@@ -82,17 +82,17 @@ func (s *Self) deadline() time.Time {
 // ID returns the node's ID.
 func (s *Self) ID() pki.ID { return s.Identity.ID() }
 
-// Leaf returns the certificate in use.
-func (s *Self) Leaf() *pki.Leaf { return s.leaf.Load() }
+// Certificate returns the certificate in use.
+func (s *Self) Certificate() *pki.Certificate { return s.certificate.Load() }
 
-// SetLeaf replaces the certificate for future handshakes.
-func (s *Self) SetLeaf(leaf *pki.Leaf) { s.leaf.Store(leaf) }
+// SetCertificate replaces the certificate for future handshakes.
+func (s *Self) SetCertificate(cert *pki.Certificate) { s.certificate.Store(cert) }
 
 // Trust returns the data against which the certificates of peers are verified.
 func (s *Self) Trust() *pki.Trust { return s.trust.Load() }
 
-// Contact returns the node's own member record.
-func (s *Self) Contact() *view.Contact { return s.contact.Load() }
+// MemberRecord returns the node's own member record.
+func (s *Self) MemberRecord() *view.MemberRecord { return s.memberRecord.Load() }
 
 // Member returns the node's membership, or nil if it has none.
 func (s *Self) Member() *Member { return s.member.Load() }
@@ -125,7 +125,7 @@ func (s *Self) KnowsHost(a netip.Addr) bool {
 }
 
 // OldRelease reports whether a certificate is known to belong to a node that runs a release before 0.8.
-func (s *Self) OldRelease(certificate pki.LeafClaims) bool {
+func (s *Self) OldRelease(certificate pki.CertificateClaims) bool {
 	epochs := s.oldEpochs.Load()
 	if epochs == nil {
 		return false
@@ -151,12 +151,12 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 	now := time.Now()
 	// The events of this turn are emitted after the hooks, so a reader of an event finds the order pending or replaced.
 	published := s.order.now.Load()
-	serversChanged := slices.ContainsFunc(effects.Notices, changesServers) || s.isComplete(now, machine) != published.complete
+	serversChanged := slices.ContainsFunc(effects.Events, changesServers) || s.isComplete(now, machine) != published.complete
 	if effects.Order || effects.Trust || serversChanged {
 		s.order.changed.Store(true)
 	}
 	isLastTurn := published.complete && s.Life.StopRequested.Reached()
-	if isLastTurn || !published.own.describes(machine.Contact()) {
+	if isLastTurn || !published.own.describes(machine.MemberRecord()) {
 		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing. After the last turn,
 		// no timer would publish the order.
 		s.order.changed.Store(true)
@@ -167,13 +167,13 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.publishOrder(now, machine)
 	}
 
-	for _, event := range effects.Notices {
+	for _, event := range effects.Events {
 		if event.Kind == gossip.KindDead {
 			s.declaredDead(now, machine, event.Peer)
 		}
 	}
 
-	s.contact.Store(machine.Contact())
+	s.memberRecord.Store(machine.MemberRecord())
 	s.publishHold(now, machine)
 }
 
@@ -184,7 +184,7 @@ func (s *Self) enforce(t *pki.Trust) {
 			m.Registry.CloseBelow(id, epoch)
 		}
 		m.Registry.CloseOut(t, time.Now())
-		if !t.Rulings.IsEmpty() {
+		if !t.Revocations.IsEmpty() {
 			s.RecheckAccess()
 		}
 	}

@@ -42,7 +42,7 @@ func (s *Self) CheckSender(chain *pki.Chain) error {
 
 // CheckMembership returns an error if the chain is evicted or has expired.
 func (s *Self) CheckMembership(chain pki.Chain) error {
-	ends, err := s.Trust().Rulings.Judge(chain)
+	ends, err := s.Trust().Revocations.Judge(chain)
 	if err == nil {
 		err = pki.Over(ends, time.Now())
 	}
@@ -66,9 +66,9 @@ func (s *Self) Identify(id pki.ID, chain pki.Chain) allow.Member {
 	member.EvictedAt = s.history.Load().EvictedAt(id, chain)
 	member.Roles = s.remainingRoles(id, chain)
 	// This node trusts itself and its ancestors, so their evictions count without proof.
-	if m, set := s.Member(), s.Trust().Rulings; m != nil && set.Names(id) {
+	if m, set := s.Member(), s.Trust().Revocations; m != nil && set.Names(id) {
 		if e, ok := errors.AsType[*pki.Eviction](set.JudgeSender(m.Chain(), chain)); ok {
-			member.EvictedAt = max(member.EvictedAt, allow.SignedAt(e.Ruling))
+			member.EvictedAt = max(member.EvictedAt, allow.SignedAt(e.Revocation))
 		}
 	}
 	return member

@@ -130,10 +130,10 @@ func (s *Self) AwaitRecordsForCall(ctx context.Context, caller pki.Member, needs
 	err := s.awaitRecords(ctx, needsRoles, caller.ID, callerRestarts)
 	switch {
 	case err != nil || caller.Chain.IsZero():
-	case caller.Leaf.ID.IsZero():
+	case caller.Certificate.ID.IsZero():
 		err = s.CheckMembership(caller.Chain)
 	default:
-		_, err = s.Trust().JudgeWith(caller.Leaf, s.Member().Gate.VerifyChain)
+		_, err = s.Trust().JudgeWith(caller.Certificate, s.Member().Gate.VerifyChain)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ type QueryOrder struct {
 	evictedAt   map[pki.ID]int64     // of the peers in both lists that have evaded an eviction; see allow.Member
 	chains      map[pki.ID]pki.Chain // of the peers in both lists, and of the node itself
 	before      map[pki.ID]pki.Chain // the chains of the previous order
-	absent      []*view.Contact      // see Absent
+	absent      []*view.MemberRecord // see Absent
 	servers     []Server             // see Servers
 	complete    bool                 // see Servers
 	replaced    chan struct{}        // closed when a newer order is published
@@ -152,7 +152,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 		if at := s.Identify(p.ID, e.Chain).EvictedAt; at != 0 {
 			next.evictedAt[p.ID] = at
 			if s.order.now.Load().evictedAt[p.ID] == 0 { // the previous order did not know, so this is reported once
-				s.Events.Emit(gossip.Notice{
+				s.Events.Emit(gossip.Event{
 					Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: p.ID, Name: p.Name,
 					Detail: "was evicted and has joined again; it is a member, but allow lists that name its ID refuse it",
 				})
@@ -186,11 +186,11 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 }
 
 // absentServers returns the records of the servers that are out of the query order, unless they were evicted.
-func absentServers(machine *gossip.Machine) (records []*view.Contact) {
+func absentServers(machine *gossip.Machine) (records []*view.MemberRecord) {
 	for _, e := range machine.Entries() {
 		available := e.State == view.Alive && !e.Unreachable
 		if e.Server() && !available && e.State != view.Evicted {
-			records = append(records, e.Contact)
+			records = append(records, e.MemberRecord)
 		}
 	}
 	return records

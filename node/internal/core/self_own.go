@@ -21,7 +21,7 @@ const (
 
 // An ownState is the node itself, as a provider for its own forwards. It is published with each order.
 type ownState struct {
-	record  *view.Contact // nil before the first order
+	record  *view.MemberRecord // nil before the first order
 	place   gossip.Place
 	evicted string // why the node is no longer a member, if it is not
 }
@@ -29,14 +29,14 @@ type ownState struct {
 func (o ownState) isMember() bool { return o.record != nil && o.evicted == "" }
 
 func ownStateOf(now time.Time, machine *gossip.Machine) ownState {
-	c := machine.Contact()
+	c := machine.MemberRecord()
 	return ownState{record: c, evicted: machine.Evicted(now), place: gossip.Place{
 		ID: c.ID, Name: c.Name, Rank: ownRank, Addresses: []string{ownAddress}, Serves: c.Serves, Offers: c.AllOffers(), Tags: pki.TagMap(c.Tags),
 	}}
 }
 
 // describes reports whether o is up to date with the node's member record.
-func (o ownState) describes(c *view.Contact) bool {
+func (o ownState) describes(c *view.MemberRecord) bool {
 	if o.record == nil || o.record == c {
 		return o.record == c
 	}

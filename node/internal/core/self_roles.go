@@ -34,7 +34,7 @@ type publishedRoles struct {
 // publishRoles replaces the grants, and ends the calls that they no longer allow.
 func (s *Self) publishRoles(machine *gossip.Machine) {
 	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}, standing: map[pki.ID]pki.Chain{}}
-	chains := []pki.Chain{machine.Contact().Chain} // for the streams that the node has opened to itself
+	chains := []pki.Chain{machine.MemberRecord().Chain} // for the streams that the node has opened to itself
 	if m := s.Member(); m != nil {
 		chains = append(chains, m.Registry.Chains()...) // a client-mode caller is rarely in the view
 	}
@@ -52,7 +52,7 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		}
 	}
 
-	if own := wire.EncodeOwnGrants(next.set, machine.Contact().Chain); len(own) <= maxPresented {
+	if own := wire.EncodeOwnGrants(next.set, machine.MemberRecord().Chain); len(own) <= maxPresented {
 		next.own = own
 	}
 

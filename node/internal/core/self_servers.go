@@ -11,7 +11,7 @@ import (
 
 // A Server is a server-mode member that is alive or late, as of one published order.
 type Server struct {
-	*view.Contact
+	*view.MemberRecord
 	State view.State
 	Roles pki.Roles
 }
@@ -50,11 +50,11 @@ func (s *Self) runningServers(machine *gossip.Machine) []Server {
 	servers := make([]Server, 0, len(entries)+1)
 	for _, e := range entries {
 		if e.Server() && e.Listed() && !e.State.Fallen() {
-			servers = append(servers, Server{Contact: e.Contact, State: e.State, Roles: s.RolesOf(e.Chain)})
+			servers = append(servers, Server{MemberRecord: e.MemberRecord, State: e.State, Roles: s.RolesOf(e.Chain)})
 		}
 	}
-	if own := machine.Contact(); own.Mode == pki.Server {
-		servers = append(servers, Server{Contact: own, State: view.Alive, Roles: s.RolesOf(own.Chain)})
+	if own := machine.MemberRecord(); own.Mode == pki.Server {
+		servers = append(servers, Server{MemberRecord: own, State: view.Alive, Roles: s.RolesOf(own.Chain)})
 	}
 
 	slices.SortFunc(servers, func(a, b Server) int { return a.ID.Compare(b.ID) })
@@ -73,7 +73,7 @@ func (s *Self) isComplete(now time.Time, machine *gossip.Machine) bool {
 
 // changesServers reports whether an event can change the running servers. The query order alone does not show that, because
 // it lacks the peers that are late or unreachable.
-func changesServers(event gossip.Notice) bool {
+func changesServers(event gossip.Event) bool {
 	switch event.Kind {
 	case gossip.KindAlive, gossip.KindLate, gossip.KindDead, gossip.KindLeft, gossip.KindEvicted, gossip.KindVouched:
 		return true

@@ -85,7 +85,7 @@ func (s *Self) doubt(now time.Time, machine *gossip.Machine, e *view.Entry) (pat
 func (s *Self) findLastResorts(now time.Time, machine *gossip.Machine) (resorts []*LastResort, dead []pki.ID) {
 	for _, e := range machine.Entries() {
 		if d, ok := s.doubt(now, machine, e); ok {
-			resorts = append(resorts, &LastResort{Doubt: d, Place: upstream.PlaceOf(e.Contact)})
+			resorts = append(resorts, &LastResort{Doubt: d, Place: upstream.PlaceOf(e.MemberRecord)})
 		} else if e.State == view.Dead {
 			dead = append(dead, e.ID)
 		}

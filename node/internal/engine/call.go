@@ -18,8 +18,8 @@ const (
 	// marginShare sets the fraction of the remaining time that each hop also keeps. On a busy
 	// machine, a response sent at the last moment is late and loses all the answers in it.
 	marginShare = 32
-	// unknownDistance is the RTT assumed for a peer that has not been measured.
-	unknownDistance = 100 * time.Millisecond
+	// unknownRTT is the RTT assumed for a peer that has not been measured.
+	unknownRTT = 100 * time.Millisecond
 	// slowMargin is added to a peer's p99 RTT to get the time allowed for its acknowledgment.
 	slowMargin = 20 * time.Millisecond
 	// coldFactor scales that time for a call that needs a handshake.
@@ -157,14 +157,14 @@ func backOff(ctx context.Context, pause *time.Duration) bool {
 
 // costs returns how much of the budget a call to p uses up.
 func (p Peer) costs() time.Duration {
-	d := cmp.Or(max(p.Distance, 0), unknownDistance)
+	d := cmp.Or(max(p.RTT, 0), unknownRTT)
 	return d + d/4 + baseMargin
 }
 
 // ackTimeout returns how long p may take to acknowledge a query before another peer is tried too. The
 // warm argument says whether a connection to p is already open.
 func (p Peer) ackTimeout(warm bool) time.Duration {
-	d := cmp.Or(max(p.P99, p.Distance, 0), unknownDistance)
+	d := cmp.Or(max(p.P99, p.RTT, 0), unknownRTT)
 	if !warm {
 		d *= coldFactor
 	}

@@ -105,7 +105,7 @@ func TestTimeoutShrinksWithEachHop(t *testing.T) {
 	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: 40 * time.Millisecond}, func(w *world) {
 		a, b, c := w.nodes[w.ids[0]], w.nodes[w.ids[1]], w.nodes[w.ids[2]]
 		to := func(n *node) []Peer {
-			return []Peer{{ID: n.id, Distance: 80 * time.Millisecond, P99: 80 * time.Millisecond}}
+			return []Peer{{ID: n.id, RTT: 80 * time.Millisecond, P99: 80 * time.Millisecond}}
 		}
 		// The query can travel only from a to b to c.
 		a.peers, b.peers, c.peers = to(b), to(c), nil

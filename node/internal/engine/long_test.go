@@ -18,7 +18,7 @@ func (w *world) chain() (nodes []*node) {
 		a := w.nodes[id]
 		a.peers = nil
 		if i+1 < len(w.ids) {
-			a.peers = []Peer{{ID: w.ids[i+1], Distance: 2 * time.Millisecond, P99: 2 * time.Millisecond}}
+			a.peers = []Peer{{ID: w.ids[i+1], RTT: 2 * time.Millisecond, P99: 2 * time.Millisecond}}
 		}
 		nodes = append(nodes, a)
 	}

@@ -110,7 +110,7 @@ func newGraph(r *rand.Rand, viewSize int) *graph {
 			if b != a && len(peers) < viewSize {
 				// The node's estimate of the RTT is off by about 5%.
 				d := time.Duration(g.rtt(a, b) * math.Exp(.05*r.NormFloat64()) * float64(time.Millisecond))
-				peers = append(peers, latency.Peer{ID: idOf(b), Estimate: latency.Estimate{N: 20, Distance: d, Median: d, P99: d}})
+				peers = append(peers, latency.Peer{ID: idOf(b), Estimate: latency.Estimate{N: 20, RTT: d, Median: d, P99: d}})
 			}
 		}
 		g.addView(peers)
@@ -129,7 +129,7 @@ func (g *graph) addView(peers []latency.Peer) {
 		}
 		groups = append(groups, members)
 	}
-	slices.SortFunc(peers, func(a, b latency.Peer) int { return cmp.Compare(a.Distance, b.Distance) })
+	slices.SortFunc(peers, func(a, b latency.Peer) int { return cmp.Compare(a.RTT, b.RTT) })
 	var near []int
 	for _, p := range peers {
 		near = append(near, numberOf(p.ID))
@@ -179,7 +179,7 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 	var peers []Peer
 	for _, place := range p.list(r, g.near[of], g.groups[of]) {
 		d := milliseconds(g.rtt(of, place.Peer))
-		peer := Peer{ID: idOf(place.Peer), Rank: latency.Unmeasured, Distance: d, P99: d + d/2}
+		peer := Peer{ID: idOf(place.Peer), Rank: latency.Unmeasured, RTT: d, P99: d + d/2}
 		if p.ranked {
 			peer.Rank = place.Group
 		}

@@ -76,7 +76,7 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 			if other.id == id || (!active[link] && !listed) {
 				continue
 			}
-			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Active: active[link]}
+			p := Peer{ID: other.id, Name: other.Name(), RTT: 2 * n.oneWay(id, other.id), Active: active[link]}
 			if random.Float64() < f.late {
 				p.Skip = fanout.Late
 			} else {

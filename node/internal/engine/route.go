@@ -15,10 +15,10 @@ import (
 
 // A Peer is a node to which a query can be forwarded. Peers come from the local node's query order.
 type Peer struct {
-	ID       pki.ID
-	Rank     int           // index of its latency group (0 is the farthest), or latency.Unmeasured
-	Distance time.Duration // estimated RTT; zero if not measured
-	P99      time.Duration // 99th percentile RTT
+	ID   pki.ID
+	Rank int           // index of its latency group (0 is the farthest), or latency.Unmeasured
+	RTT  time.Duration // estimated RTT; zero if not measured
+	P99  time.Duration // 99th percentile RTT
 
 	Name     string
 	Tags     []string      // as KEY=VALUE

@@ -62,7 +62,7 @@ func newWorld(n, viewSize int, random *rand.Rand, oneWay func(a, b pki.ID) time.
 		for _, i := range random.Perm(n) {
 			if id := w.ids[i]; id != a.id && len(a.peers) < viewSize {
 				d := 2 * oneWay(a.id, id)
-				a.peers = append(a.peers, Peer{ID: id, Name: w.nodes[id].Name(), Rank: i % 3, Distance: d, P99: d + d/10})
+				a.peers = append(a.peers, Peer{ID: id, Name: w.nodes[id].Name(), Rank: i % 3, RTT: d, P99: d + d/10})
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (a *node) Peers() []Peer {
 func (a *node) Warm(pki.ID) bool { return true }
 func (a *node) Links() (l []fanout.Link) {
 	for _, p := range a.peers {
-		l = append(l, fanout.Link{Peer: [8]byte(p.ID[:8]), Latency: p.Distance})
+		l = append(l, fanout.Link{Peer: [8]byte(p.ID[:8]), Latency: p.RTT})
 	}
 	return l
 }

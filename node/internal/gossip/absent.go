@@ -19,7 +19,7 @@ type absentHost interface {
 // admissions, and decides from it which members are missing and which have finished.
 type absentMembers struct {
 	part[absentHost]
-	rulings *records.RevocationTable // read only; signedRecords changes it
+	revocations *records.RevocationTable // read only; signedRecords changes it
 
 	table    *records.AdmissionTable
 	saveDue  bool // save at the end of this turn
@@ -37,7 +37,7 @@ type absentMembers struct {
 
 // newAbsentMembers loads the saved record of admissions. It only reads revocationRecords.
 func newAbsentMembers(p part[absentHost], revocationRecords *records.RevocationTable, now time.Time, saved Saved) *absentMembers {
-	am := &absentMembers{part: p, rulings: revocationRecords, lastMissing: now, recoverAt: now.Add(returnPatience)}
+	am := &absentMembers{part: p, revocations: revocationRecords, lastMissing: now, recoverAt: now.Add(returnPatience)}
 	am.openAdmissions(now, saved)
 	return am
 }

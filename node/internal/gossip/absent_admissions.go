@@ -50,11 +50,11 @@ func (am *absentMembers) recordAdmission(r records.Admission) {
 	own := am.cfg.Chain
 	newRoot := laterRoot(am.cfg.Genesis, r.Chain) && r.Chain.IssuedAt() >= own.IssuedAt() && r.Chain.Subject() != own.Member(0)
 	if newRoot {
-		am.host.emitEvent(Notice{Kind: KindRoles, Severity: Warning, Peer: r.Chain.Subject().ID(), Name: r.Name,
+		am.host.emitEvent(Event{Kind: KindRoles, Severity: Warning, Peer: r.Chain.Subject().ID(), Name: r.Name,
 			Detail: "joined as a root with the founder key; it may admit members and grant every role"})
 	}
 	// The history of evictions lists the revoked chains, so a revoked chain makes it outdated.
-	if _, err := am.rulings.Set().Judge(r.Chain); err != nil && am.history != nil {
+	if _, err := am.revocations.Set().Judge(r.Chain); err != nil && am.history != nil {
 		am.outdateHistory()
 		am.host.orderChanged() // the driver reads the history with the order
 	}
@@ -70,11 +70,11 @@ func (am *absentMembers) outdateHistory() { am.history = nil }
 
 // evictionHistory returns the evicted chains that members are known to have used. See [Machine.EvictionHistory].
 func (am *absentMembers) evictionHistory() *allow.History {
-	if am.rulings.Set().IsEmpty() {
+	if am.revocations.Set().IsEmpty() {
 		return nil
 	}
 	if am.history == nil {
-		records := lists.Map(am.rulings.All(), func(s records.SignedRevocation) pki.Ruling { return s.Ruling })
+		records := lists.Map(am.revocations.All(), func(s records.SignedRevocation) pki.Revocation { return s.Revocation })
 		am.history = allow.NewHistory(records)
 		for _, r := range am.table.All().Records {
 			if r.Used() {
@@ -86,12 +86,12 @@ func (am *absentMembers) evictionHistory() *allow.History {
 }
 
 // admissionOf returns the admission record for the owner of c, who was last seen at the given time.
-func admissionOf(c *view.Contact, seen time.Time) records.Admission {
-	return records.Admission{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
+func admissionOf(c *view.MemberRecord, seen time.Time) records.Admission {
+	return records.Admission{Chain: c.Chain, Name: c.Name, Signed: c.Envelope, Seen: seen.UnixMilli()}
 }
 
 // recordMember stores the admission in a member record. See records.Admission for witnessed.
-func (am *absentMembers) recordMember(now time.Time, c *view.Contact, witnessed bool) {
+func (am *absentMembers) recordMember(now time.Time, c *view.MemberRecord, witnessed bool) {
 	r := admissionOf(c, now)
 	r.Witnessed = witnessed
 	am.recordAdmission(r)
@@ -103,7 +103,7 @@ func (am *absentMembers) noteConnection(now time.Time, c pki.Chain) {
 	id := c.Subject().ID()
 	e := am.view.Get(id)
 	heldWithOtherChain := e != nil && e.Chain.Hash() != c.Hash()
-	namedInRevocation := e == nil && am.rulings.Set().Names(id)
+	namedInRevocation := e == nil && am.revocations.Set().Names(id)
 	if heldWithOtherChain || namedInRevocation {
 		am.recordChain(now, c)
 	}
@@ -127,9 +127,9 @@ func (am *absentMembers) refreshAdmissions(now time.Time) {
 		return
 	}
 	for _, e := range am.view.Entries() {
-		am.recordAdmission(admissionOf(e.Contact, e.Born()))
+		am.recordAdmission(admissionOf(e.MemberRecord, e.Born()))
 	}
-	am.table.Prune(now, am.rulings.Set())
+	am.table.Prune(now, am.revocations.Set())
 }
 
 // saveAdmissions saves the table at the end of this turn, if that is urgent or due.
@@ -155,7 +155,7 @@ func (am *absentMembers) completeSave(s *Save) {
 
 // known returns the members that this node knows of, present or absent. See [Machine.Admissions].
 func (am *absentMembers) known(now time.Time) records.AdmissionLog {
-	own := admissionOf(am.host.Contact(), now)
+	own := admissionOf(am.host.MemberRecord(), now)
 	own.Running = !am.host.hasLeft()
 	all := am.table.All()
 	all.Records = slices.Insert(all.Records, 0, own)
@@ -164,7 +164,7 @@ func (am *absentMembers) known(now time.Time) records.AdmissionLog {
 		index[r.Chain.Pin()] = i
 	}
 	for _, e := range am.view.Entries() {
-		r := admissionOf(e.Contact, e.Born())
+		r := admissionOf(e.MemberRecord, e.Born())
 		r.Running = running(e)
 		if i, ok := index[r.Chain.Pin()]; ok {
 			all.Records[i] = all.Records[i].Merge(r)
@@ -184,7 +184,7 @@ func (am *absentMembers) namesakes(now time.Time, text string) []records.Admissi
 	known := am.table.ByMember(selected)
 
 	// The table lacks this node, and a full one can lack members of the view.
-	add := func(c *view.Contact, seen time.Time, running bool) {
+	add := func(c *view.MemberRecord, seen time.Time, running bool) {
 		if !selected(c.ID) && c.Name != text {
 			return
 		}
@@ -192,9 +192,9 @@ func (am *absentMembers) namesakes(now time.Time, text string) []records.Admissi
 		r.Running = running
 		known[c.ID] = append(known[c.ID], r)
 	}
-	add(am.host.Contact(), now, true)
+	add(am.host.MemberRecord(), now, true)
 	for _, e := range am.view.Entries() {
-		add(e.Contact, e.Born(), running(e))
+		add(e.MemberRecord, e.Born(), running(e))
 	}
 
 	var current []records.Admission

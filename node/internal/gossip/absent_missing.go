@@ -42,7 +42,7 @@ func (am *absentMembers) missing(now time.Time) []Missing {
 	var live []records.Admission
 	for _, e := range am.view.Entries() {
 		if e.Server() && running(e) {
-			live = append(live, admissionOf(e.Contact, now))
+			live = append(live, admissionOf(e.MemberRecord, now))
 		}
 	}
 	return lists.Map(records.Missing(now, silent, live), missingOf)
@@ -54,7 +54,7 @@ func (am *absentMembers) silent(now time.Time) []records.Admission {
 	if !am.host.Whole(now) {
 		return nil
 	}
-	return slices.DeleteFunc(am.table.Silent(), func(r records.Admission) bool { return checkChain(now, am.rulings, r.Chain) != nil })
+	return slices.DeleteFunc(am.table.Silent(), func(r records.Admission) bool { return checkChain(now, am.revocations, r.Chain) != nil })
 }
 
 func missingOf(r records.Admission) Missing {
@@ -80,7 +80,7 @@ func (am *absentMembers) expected(now time.Time) []records.Admission {
 		return nil
 	}
 	unlisted := am.table.Expected(func(id pki.ID) bool { e := am.view.Get(id); return e == nil || !e.Listed() })
-	return lists.Filter(unlisted, func(r records.Admission) bool { return checkChain(now, am.rulings, r.Chain) == nil })
+	return lists.Filter(unlisted, func(r records.Admission) bool { return checkChain(now, am.revocations, r.Chain) == nil })
 }
 
 // unstarted returns the members that have joined but never run. See [Machine.Unstarted].
@@ -89,7 +89,7 @@ func (am *absentMembers) unstarted(now time.Time) []records.Admission {
 		return nil
 	}
 	return lists.Filter(am.table.Unstarted(), func(r records.Admission) bool {
-		return r.Chain.Subject().ID() != am.id && checkChain(now, am.rulings, r.Chain) == nil
+		return r.Chain.Subject().ID() != am.id && checkChain(now, am.revocations, r.Chain) == nil
 	})
 }
 
@@ -117,7 +117,7 @@ func (am *absentMembers) unlisted(now time.Time) int {
 
 // expect records a running member for [Machine.Expected]. A client-mode node records none and relies on the servers,
 // because g2g forget skips clients.
-func (am *absentMembers) expect(now time.Time, c *view.Contact) {
+func (am *absentMembers) expect(now time.Time, c *view.MemberRecord) {
 	if am.mode() == pki.Server {
 		am.table.Expect(c.ID, admissionOf(c, now))
 	}
@@ -125,7 +125,7 @@ func (am *absentMembers) expect(now time.Time, c *view.Contact) {
 
 // noteReturn records that a member is alive, for the first time or again.
 func (am *absentMembers) noteReturn(now time.Time, e *view.Entry) {
-	am.expect(now, e.Contact)
+	am.expect(now, e.MemberRecord)
 	am.table.Return(e.ID, e.Server() && am.mode() == pki.Server)
 }
 
@@ -243,13 +243,13 @@ func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []reco
 func (am *absentMembers) departed(now time.Time, absent ...records.Admission) map[pki.Key]bool {
 	var live []records.Admission
 	if am.mode() == pki.Server {
-		live = append(live, admissionOf(am.host.Contact(), now))
+		live = append(live, admissionOf(am.host.MemberRecord(), now))
 	}
 	for _, e := range am.view.Entries() {
 		if !e.Server() {
 			continue
 		}
-		r := admissionOf(e.Contact, e.Born())
+		r := admissionOf(e.MemberRecord, e.Born())
 		diedSilently := e.State == view.Dead && e.Reason == "silent" && e.Listed()
 		cutOff := running(e) && e.Unreachable
 		if diedSilently || cutOff {
@@ -291,9 +291,9 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 	departed := am.departed(now, absent...)
 	// The other side of a partition keeps dialing a permanent server. If this side has no such server, it keeps
 	// the addresses, because otherwise both sides could stop dialing.
-	permanent := func(c *view.Contact) bool { return c.Mode == pki.Server && !admissionOf(c, now).Standing() }
-	hasPermanentServer := permanent(am.host.Contact()) || slices.ContainsFunc(am.view.Entries(), func(e *view.Entry) bool {
-		return running(e) && !e.Unreachable && permanent(e.Contact)
+	permanent := func(c *view.MemberRecord) bool { return c.Mode == pki.Server && !admissionOf(c, now).Standing() }
+	hasPermanentServer := permanent(am.host.MemberRecord()) || slices.ContainsFunc(am.view.Entries(), func(e *view.Entry) bool {
+		return running(e) && !e.Unreachable && permanent(e.MemberRecord)
 	})
 
 	for _, r := range absent {
@@ -302,7 +302,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
 		finished := departed[r.Chain.Subject()] || replaced
 		safeToDrop := hasPermanentServer && finished
-		if safeToDrop || checkChain(now, am.rulings, r.Chain) != nil {
+		if safeToDrop || checkChain(now, am.revocations, r.Chain) != nil {
 			am.cache.drop(id)
 		}
 	}

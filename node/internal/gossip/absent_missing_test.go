@@ -160,7 +160,7 @@ func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 		"clients failed together": func(nw *testNetwork, a *testNode, _ []*testNode) {
 			for _, name := range []string{"c1", "c2", "c3"} {
 				c := nw.addNode(name, a, pki.Client)
-				c.step(func() { c.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+				c.step(func() { c.Introduce(nw.now, a.ID(), []*view.MemberRecord{a.MemberRecord()}) })
 			}
 			nw.advance(10 * time.Second)
 			for _, c := range nw.nodes[6:] { // the three clients
@@ -192,7 +192,7 @@ func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 			}
 			nw.advance(time.Minute)
 			for _, b := range gone {
-				a.planAndRule(RuleRequest{Peer: b.identity.ID()})
+				a.planAndSign(RevocationRequest{Peer: b.identity.ID()})
 			}
 		},
 	} {

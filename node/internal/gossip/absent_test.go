@@ -26,7 +26,7 @@ func TestSilentMembersAreMissingUntilTheyReturn(t *testing.T) {
 			t.Fatalf("missing %s: got %q, want %q", when, got, want)
 		}
 	}
-	members := map[string]*view.Contact{}
+	members := map[string]*view.MemberRecord{}
 	for _, name := range []string{"a", "b", "c", "left"} {
 		members[name] = h.admit(name, h.record)
 		am.recordMember(startTime, members[name], true)

@@ -122,7 +122,7 @@ func (m *Machine) drawCandidates(now time.Time) {
 	sampled := func(i int) bool { return entries[i].Sampled }
 	if len(m.active.ids) >= fewActive {
 		// Peers that are connected for RTT probes are random too, and need no handshake.
-		moveToFront(candidates, func(i int) bool { return m.distances.Connected(now, ids[i]) })
+		moveToFront(candidates, func(i int) bool { return m.latencies.Connected(now, ids[i]) })
 	}
 	if m.prefersSample(now) {
 		moveToFront(candidates, sampled)

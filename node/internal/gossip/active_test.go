@@ -53,7 +53,7 @@ func TestDroppedActivePeerIsNotified(t *testing.T) {
 	b.activate(a.ID())
 	nw.strict = false
 	// b has accepted the join, but a has no slot left and must notify b.
-	a.joined(nw.now, &call{to: b.ID(), req: JoinRequest{}}, JoinResponse{Contact: b.Contact(), Active: true})
+	a.joined(nw.now, &call{to: b.ID(), req: JoinRequest{}}, JoinResponse{MemberRecord: b.MemberRecord(), Active: true})
 	a.step(func() { a.deactivate(a.active.ids[0]) }) // this step also sends the notification that joined has queued
 	nw.waitFor(time.Second, func() string {
 		if b.Active(a.ID()) {

@@ -10,9 +10,9 @@ import (
 )
 
 // A new or changed address is saved after this long per entry, because each save rewrites them all.
-const savePausePerAddress = saveSpacing / MaxReserve
+const savePausePerAddress = saveSpacing / MaxCachedAddresses
 
-// addressCache holds the last known addresses of up to MaxReserve members, sorted by ID.
+// addressCache holds the last known addresses of up to MaxCachedAddresses members, sorted by ID.
 type addressCache struct {
 	entries  []Address
 	saved    int      // number of entries at the last save
@@ -27,7 +27,7 @@ type addressCache struct {
 }
 
 // newAddressCache returns a cache of the saved addresses, without the members that were last seen more than
-// ReserveLife before the most recent one. It does not measure that age from now alone, because a node whose clock is
+// AddressCacheLife before the most recent one. It does not measure that age from now alone, because a node whose clock is
 // far ahead of the true time, or that was off for a year, would forget every address.
 func newAddressCache(saved []Address, now time.Time) addressCache {
 	cache := addressCache{failed: map[pki.ID]bool{}}
@@ -36,7 +36,7 @@ func newAddressCache(saved []Address, now time.Time) addressCache {
 		lastHeard = max(lastHeard, a.Heard)
 	}
 	lastHeard = min(lastHeard, now.Unix())
-	cache.entries = lists.Filter(saved, func(a Address) bool { return lastHeard-a.Heard <= int64(ReserveLife/time.Second) })
+	cache.entries = lists.Filter(saved, func(a Address) bool { return lastHeard-a.Heard <= int64(AddressCacheLife/time.Second) })
 	slices.SortFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) })
 	cache.saved = len(cache.entries)
 	cache.prefixes = lists.Map(cache.entries, func(a Address) uint64 { return a.ID.Prefix() })
@@ -60,7 +60,7 @@ func (r *addressCache) addresses(id pki.ID) []string {
 }
 
 // keep stores a member's addresses, minimum epoch and chain. A full cache takes no new member.
-func (r *addressCache) keep(now time.Time, c *view.Contact) {
+func (r *addressCache) keep(now time.Time, c *view.MemberRecord) {
 	if len(c.Addresses) == 0 {
 		return
 	}
@@ -74,7 +74,7 @@ func (r *addressCache) keep(now time.Time, c *view.Contact) {
 		}
 		a.Located = c.Located()
 		a.MinEpoch = max(a.MinEpoch, c.MinEpoch) // a revocation is never undone
-	case len(r.entries) >= MaxReserve:
+	case len(r.entries) >= MaxCachedAddresses:
 		return
 	default:
 		r.entries = slices.Insert(r.entries, i, Address{Located: c.Located(), Heard: now.Unix(), MinEpoch: c.MinEpoch})
@@ -86,8 +86,8 @@ func (r *addressCache) keep(now time.Time, c *view.Contact) {
 
 // heard records that a member is alive. A full cache drops the least recently seen of the members
 // that are not alive.
-func (r *addressCache) heard(now time.Time, c *view.Contact, v *view.View) {
-	if !r.has(c.ID) && len(r.entries) >= MaxReserve {
+func (r *addressCache) heard(now time.Time, c *view.MemberRecord, v *view.View) {
+	if !r.has(c.ID) && len(r.entries) >= MaxCachedAddresses {
 		r.evict(v)
 	}
 	r.keep(now, c)
@@ -157,7 +157,7 @@ func (r *addressCache) list() []Address {
 func (r *addressCache) refresh(now time.Time, v *view.View) {
 	for _, e := range v.Entries() {
 		if i, ok := r.find(e.ID); ok && e.State == view.Alive && now.Sub(time.Unix(r.entries[i].Heard, 0)).Abs() > time.Hour {
-			r.heard(now, e.Contact, v)
+			r.heard(now, e.MemberRecord, v)
 		}
 	}
 }

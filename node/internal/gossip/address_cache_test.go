@@ -18,10 +18,10 @@ func TestAddressCacheKeepsMostRecentMembers(t *testing.T) {
 	emptyView := view.New(pki.ID{})
 	var cache addressCache
 	var ids []pki.ID
-	for i := range MaxReserve + 50 {
+	for i := range MaxCachedAddresses + 50 {
 		// The first byte has only four values and the next eight are zero, so the IDs share four prefixes.
 		id := pki.ID{byte(r.IntN(4)), 9: byte(r.IntN(256)), 10: byte(r.IntN(256)), 31: byte(i)}
-		cache.heard(at.Add(time.Duration(i)*time.Second), &view.Contact{ID: id, Addresses: []string{"[::1]:1"}}, emptyView)
+		cache.heard(at.Add(time.Duration(i)*time.Second), &view.MemberRecord{ID: id, Addresses: []string{"[::1]:1"}}, emptyView)
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
@@ -29,14 +29,14 @@ func TestAddressCacheKeepsMostRecentMembers(t *testing.T) {
 			cache = newAddressCache(cache.list(), at)
 		}
 	}
-	dropped := len(ids) - MaxReserve
+	dropped := len(ids) - MaxCachedAddresses
 	for i, id := range ids {
 		wantDropped := i < dropped
 		if cache.has(id) == wantDropped {
 			t.Errorf("member %d of %d is cached: got %t, want %t", i, len(ids), wantDropped, !wantDropped)
 		}
 	}
-	if !slices.IsSortedFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) }) || len(cache.entries) != MaxReserve {
-		t.Errorf("the cache is unsorted or has the wrong size: got %d entries, want %d", len(cache.entries), MaxReserve)
+	if !slices.IsSortedFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) }) || len(cache.entries) != MaxCachedAddresses {
+		t.Errorf("the cache is unsorted or has the wrong size: got %d entries, want %d", len(cache.entries), MaxCachedAddresses)
 	}
 }

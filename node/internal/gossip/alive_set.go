@@ -19,7 +19,7 @@ type aliveSet struct {
 // aliveChanged records that the set may have changed. Its hash is recomputed on demand.
 func (m *Machine) aliveChanged(now time.Time) {
 	m.aliveSet.changed = now
-	m.distances.PeersChanged()
+	m.latencies.PeersChanged()
 }
 
 // aliveHash returns the hash of the set of live members.

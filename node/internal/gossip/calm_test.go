@@ -57,13 +57,13 @@ func TestCalmViewSlowsExchanges(t *testing.T) {
 		"a nomination": func(nw *testNetwork, a *testNode) { mustFirst(a.Nominate(nw.now, nomination)) },
 		"a revocation": func(nw *testNetwork, a *testNode) {
 			a.own.Epoch++
-			_ = a.RevokeLeaves(nw.now)
+			_ = a.RevokeCertificates(nw.now)
 		},
 		"a peer's revocation": func(nw *testNetwork, a *testNode) {
 			b := nw.nodes[1]
 			b.own.Epoch++
-			_ = b.RevokeLeaves(nw.now)
-			a.learn(nw.now, a.ID(), b.Contact())
+			_ = b.RevokeCertificates(nw.now)
+			a.learn(nw.now, a.ID(), b.MemberRecord())
 		},
 		"a peer's nomination": func(nw *testNetwork, a *testNode) {
 			_, n, err := records.NewNomination(randomReader{nw.random}, a.identity, nw.genesis.Network(), nw.now, nomination)
@@ -71,7 +71,7 @@ func TestCalmViewSlowsExchanges(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.send(nw.now, a.active.ids[0], PullRequest{Kind: Nominations})
-			a.Reply(nw.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []records.SignedNomination{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
+			a.Reply(nw.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []records.SignedNomination{{Nomination: n, Envelope: testutil.Must(n.Sign(a.identity))}}}})
 		},
 	} {
 		nw, a := setup(true)
@@ -221,7 +221,7 @@ func TestDeathFoundByACheckBringsTheNextCheckForward(t *testing.T) {
 	nw.advance(5 * time.Second)
 	a.fillView()
 	// Add a client that was last seen a minute ago, which the next check declares dead.
-	e, _ := a.view.Put(nw.now, client.Contact())
+	e, _ := a.view.Put(nw.now, client.MemberRecord())
 	e.State, e.Seen = view.Alive, nw.now.Add(-time.Minute)
 	nw.now = nw.now.Add(10 * time.Second)
 	a.nextRound = nw.now.Add(calmCheckInterval)

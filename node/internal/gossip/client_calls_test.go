@@ -26,7 +26,7 @@ func TestServersKeepHearingFromClients(t *testing.T) {
 			client.step(func() { client.Introduce(nw.now, root.ID(), root.Introduction(client.ID())) })
 		}
 		nw.onEffects = func(server *testNode, e Effects) {
-			for _, n := range e.Notices {
+			for _, n := range e.Events {
 				verdict := n.Kind == KindLate || n.Kind == KindDead
 				if verdict && nw.byID[n.Peer].chain.Mode() == pki.Client {
 					t.Errorf("seed %d: %s reported %s as %s: %s", seed, server.name, n.Name, n.Kind, n.Detail)

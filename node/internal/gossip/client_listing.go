@@ -25,12 +25,12 @@ func (m *Machine) rejoin(now time.Time, server pki.ID) {
 }
 
 // ownServers returns the member records of a client's servers, or nil in server mode.
-func (m *Machine) ownServers() []*view.Contact {
+func (m *Machine) ownServers() []*view.MemberRecord {
 	if m.mode() != pki.Client {
 		return nil
 	}
 	active := lists.Filter(m.view.Entries(), func(e *view.Entry) bool { return m.Active(e.ID) })
-	servers := lists.Map(active, func(e *view.Entry) *view.Contact { return e.Contact })
+	servers := lists.Map(active, func(e *view.Entry) *view.MemberRecord { return e.MemberRecord })
 	return append(servers, m.formerServers...) // in case it restarts again before it has called them
 }
 

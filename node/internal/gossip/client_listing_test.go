@@ -68,7 +68,7 @@ func TestRestartedClientKeepsItsServers(t *testing.T) {
 		t.Errorf("got the servers %v, want %v as before", client.active.ids, before)
 	}
 	for _, tn := range nw.nodes {
-		if about := lists.Filter(tn.events, func(n Notice) bool { return n.Peer == client.ID() }); len(about) > 0 {
+		if about := lists.Filter(tn.events, func(n Event) bool { return n.Peer == client.ID() }); len(about) > 0 {
 			t.Errorf("%s emitted %+v, want no event about the client", tn.name, about)
 		}
 	}

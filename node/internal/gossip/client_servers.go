@@ -21,11 +21,11 @@ const (
 
 // A serverWalk is a client's search for a random server.
 type serverWalk struct {
-	call   *call         // in flight; nil between walks
-	next   *view.Contact // the member that it goes to
-	length int           // calls so far
-	delay  time.Duration // the current backoff, before jitter
-	retry  time.Time     // no walk begins before
+	call   *call              // in flight; nil between walks
+	next   *view.MemberRecord // the member that it goes to
+	length int                // calls so far
+	delay  time.Duration      // the current backoff, before jitter
+	retry  time.Time          // no walk begins before
 }
 
 // spreadClient continues to replace the servers of a client that were not drawn at random. It adds a server before it
@@ -48,7 +48,7 @@ func (m *Machine) spreadClient(now time.Time) {
 	if now.Before(m.serverWalk.retry) {
 		return
 	}
-	if start := m.drawPeer(func(e *view.Entry) bool { return !e.Active && acceptsSteps(e.Contact) }); start != nil {
+	if start := m.drawPeer(func(e *view.Entry) bool { return !e.Active && acceptsSteps(e.MemberRecord) }); start != nil {
 		m.serverWalk.length = 0
 		m.walkTo(now, start)
 	}
@@ -65,7 +65,7 @@ func (m *Machine) replaceableServer() (pki.ID, bool) {
 }
 
 // walkTo calls the next member of the walk, and joins it if it is the last.
-func (m *Machine) walkTo(now time.Time, next *view.Contact) {
+func (m *Machine) walkTo(now time.Time, next *view.MemberRecord) {
 	w := &m.serverWalk
 	w.next = next
 	if w.length >= serverWalkLength || m.Active(next.ID) {
@@ -78,12 +78,12 @@ func (m *Machine) walkTo(now time.Time, next *view.Contact) {
 
 // sendParted asks a server not to list this client.
 func (m *Machine) sendParted(now time.Time, server pki.ID) *call {
-	return m.send(now, server, JoinRequest{Contact: m.ownRecord, Parted: true})
+	return m.send(now, server, JoinRequest{MemberRecord: m.ownRecord, Parted: true})
 }
 
 // partUnlessActive parts from a server that has answered a join of this client, and so lists it, but will get no further
 // calls. That join may have overtaken an earlier request to part, or the client may have no slot for the server.
-func (m *Machine) partUnlessActive(now time.Time, server *view.Contact) {
+func (m *Machine) partUnlessActive(now time.Time, server *view.MemberRecord) {
 	if m.mode() != pki.Client || m.left {
 		return
 	}
@@ -100,7 +100,7 @@ func (m *Machine) joiningPeer(id pki.ID) bool {
 
 // receiveParted stops listing a client, so that the end of its calls causes no verdict. It returns the record with
 // which the client's walk continues.
-func (m *Machine) receiveParted(now time.Time, client pki.ID) []*view.Contact {
+func (m *Machine) receiveParted(now time.Time, client pki.ID) []*view.MemberRecord {
 	if e := m.view.Get(client); e != nil && !e.Server() {
 		m.drop(now, client)
 	}
@@ -120,11 +120,11 @@ func (m *Machine) parted(now time.Time, c *call, resp JoinResponse) {
 	if c != w.call {
 		return
 	}
-	usable := func(next *view.Contact) bool {
+	usable := func(next *view.MemberRecord) bool {
 		return acceptsSteps(next) && m.records.checkChain(now, next.Chain) == nil
 	}
-	if i := slices.IndexFunc(resp.Contacts, usable); i >= 0 {
-		m.walkTo(now, resp.Contacts[i])
+	if i := slices.IndexFunc(resp.MemberRecords, usable); i >= 0 {
+		m.walkTo(now, resp.MemberRecords[i])
 		return
 	}
 	w.length = serverWalkLength // the walk ends here

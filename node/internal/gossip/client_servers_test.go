@@ -61,7 +61,7 @@ func TestClientKeepsServersThatItCannotReplace(t *testing.T) {
 // A server cannot have itself dropped from a view as a client can.
 func TestOnlyClientsPart(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	a.Receive(nw.now, b.ID(), JoinRequest{Contact: b.Contact(), Parted: true})
+	a.Receive(nw.now, b.ID(), JoinRequest{MemberRecord: b.MemberRecord(), Parted: true})
 	if !running(a.view.Get(b.ID())) {
 		t.Error("the server is not listed as running")
 	}
@@ -75,9 +75,9 @@ func TestSettledClientDialsASeedOnce(t *testing.T) {
 	nw.advance(time.Second)
 	client.fillView()
 
-	seed := Service{Address: "seed:7401"}
+	seed := SeedAddress{Address: "seed:7401"}
 	for _, want := range []int{1, 0} {
-		client.dialService(latest(nw.now, seed.next), &seed)
+		client.dialSeedAddress(latest(nw.now, seed.next), &seed)
 		if got := len(client.Effects().Visits); got != want {
 			t.Errorf("got %d dials, want %d", got, want)
 		}

@@ -23,7 +23,7 @@ func TestWrongClockForgetsNothing(t *testing.T) {
 		n.kill()
 	}
 	correct := nw.now
-	cached := len(a.disk.Reserve)
+	cached := len(a.disk.AddressCache)
 	if cached != 3 {
 		t.Fatalf("got %d addresses on disk, want 3", cached)
 	}

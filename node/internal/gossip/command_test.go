@@ -66,7 +66,7 @@ var nodeCommands = map[string]func(s *script, a *testNode, args []string){
 	// meet a b: introduce b to a.
 	"meet": func(s *script, a *testNode, args []string) {
 		b := s.node(args[0])
-		a.step(func() { a.Introduce(s.nw.now, b.ID(), []*view.Contact{b.Contact()}) })
+		a.step(func() { a.Introduce(s.nw.now, b.ID(), []*view.MemberRecord{b.MemberRecord()}) })
 	},
 	"backup":  func(_ *script, a *testNode, _ []string) { a.backup = cloneSaved(a.disk) },
 	"restore": func(_ *script, a *testNode, _ []string) { a.disk = cloneSaved(a.backup) },
@@ -77,7 +77,7 @@ var nodeCommands = map[string]func(s *script, a *testNode, args []string){
 	"peers":       peersCommand,
 	"active":      func(s *script, a *testNode, _ []string) { s.printf("%s: %d active", a.name, len(a.active.ids)) },
 	"snapshot":    snapshotCommand,
-	"keep":        func(s *script, a *testNode, args []string) { s.records[args[0]] = a.Contact() },
+	"keep":        func(s *script, a *testNode, args []string) { s.records[args[0]] = a.MemberRecord() },
 	"twin":        twinCommand,
 	"push":        pushCommand,
 	"lie":         lieCommand,
@@ -122,7 +122,7 @@ func snapshotCommand(s *script, a *testNode, _ []string) {
 // twinCommand implements "twin a RECORD [later=N]". It stores, under the name RECORD, the member record that a clone
 // of a would publish. "keep a RECORD" stores a's real one.
 func twinCommand(s *script, a *testNode, args []string) {
-	c := *a.Contact()
+	c := *a.MemberRecord()
 	c.Sequence += uint64(number(option(args, "later", "0")))
 	c.Anchor[0] ^= 1 // a clone has its own hash chain
 	s.records[args[0]] = testutil.Must(a.sign(c))
@@ -133,26 +133,26 @@ func pushCommand(s *script, a *testNode, args []string) {
 	b, c := s.node(args[0]), s.records[args[1]]
 	verdict := b.view.Judge(s.nw.now, c)
 	s.printf("%s classifies record %q of %s as %s", b.name, args[1], c.Name, verdict)
-	b.step(func() { b.Receive(s.nw.now, a.identity.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
+	b.step(func() { b.Receive(s.nw.now, a.identity.ID(), PushRequest{MemberRecords: []*view.MemberRecord{c}}) })
 }
 
 // lieCommand implements "lie a b c", in which a pushes to b a forged heartbeat of c, followed by a valid one of its own.
 func lieCommand(s *script, a *testNode, args []string) {
 	receiver, victim := s.node(args[0]), s.node(args[1])
 	e := receiver.view.Get(victim.ID())
-	own := a.Beat(s.nw.now)
+	own := a.Heartbeat(s.nw.now)
 	own.Sequence++
 	own.Link = a.hashChain.Link(own.Sequence)
 	req := PushRequest{
-		Contacts: []*view.Contact{e.Contact, a.Contact()},
-		Beats: []IndexedBeat{
-			{Index: 0, Contact: uint16(e.Sequence), Beat: view.Beat{Sequence: e.BeatSequence + 1, Link: view.Link{1}}},
-			{Index: 1, Contact: uint16(a.Contact().Sequence), Beat: own},
+		MemberRecords: []*view.MemberRecord{e.MemberRecord, a.MemberRecord()},
+		Heartbeats: []IndexedHeartbeat{
+			{Index: 0, RecordSequence: uint16(e.Sequence), Heartbeat: view.Heartbeat{Sequence: e.HeartbeatSequence + 1, Link: view.Link{1}}},
+			{Index: 1, RecordSequence: uint16(a.MemberRecord().Sequence), Heartbeat: own},
 		},
 	}
-	before := receiver.view.Get(a.ID()).BeatSequence
+	before := receiver.view.Get(a.ID()).HeartbeatSequence
 	receiver.step(func() { receiver.Receive(s.nw.now, a.ID(), req) })
-	s.printf("%s accepts the forged heartbeat: %t, the valid one after it: %t", receiver.name, e.Beat(s.nw.now).Link == (view.Link{1}), receiver.view.Get(a.ID()).BeatSequence > before)
+	s.printf("%s accepts the forged heartbeat: %t, the valid one after it: %t", receiver.name, e.Heartbeat(s.nw.now).Link == (view.Link{1}), receiver.view.Get(a.ID()).HeartbeatSequence > before)
 }
 
 // joinCommand implements "join a b [urgent=yes]", which asks b to take a as an active peer. a's machine is not involved.
@@ -161,7 +161,7 @@ func joinCommand(s *script, a *testNode, args []string) {
 	var resp Message
 	b.step(func() {
 		resp = b.Receive(s.nw.now, a.ID(), JoinRequest{
-			Contact: a.Contact(), Beat: a.Beat(s.nw.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
+			MemberRecord: a.MemberRecord(), Heartbeat: a.Heartbeat(s.nw.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
 		})
 	})
 	r := resp.(JoinResponse)

@@ -15,14 +15,14 @@ func TestConflictingRecordTakesEffectAtOnce(t *testing.T) {
 		t.Fatal("b is not an active peer of a")
 	}
 	a.Effects()
-	for what, change := range map[string]func(*view.Contact){
-		"revocation": func(c *view.Contact) { c.Epoch, c.MinEpoch = 1<<40, 1<<40 },
-		"goodbye":    func(c *view.Contact) { c.Left = true },
+	for what, change := range map[string]func(*view.MemberRecord){
+		"revocation": func(c *view.MemberRecord) { c.Epoch, c.MinEpoch = 1<<40, 1<<40 },
+		"goodbye":    func(c *view.MemberRecord) { c.Left = true },
 	} {
 		// Keep the sequence, but raise the incarnation so that this record wins.
-		c := *a.view.Get(b.ID()).Contact
+		c := *a.view.Get(b.ID()).MemberRecord
 		c.Incarnation++
-		c.Sealed.Payload = []byte(what)
+		c.Envelope.Payload = []byte(what)
 		change(&c)
 		if verdict := a.learn(nw.now, b.ID(), &c); verdict != view.Conflict {
 			t.Fatalf("%s: got the verdict %s, want %s", what, verdict, view.Conflict)

@@ -65,7 +65,7 @@ func (m *Machine) SampleHolders() (holders []SampleHolder) {
 // candidate describes what a peer supports in a transfer. Its divergence is unknown.
 func (m *Machine) candidate(e *view.Entry) transfers.Candidate {
 	c := transfers.Candidate{
-		ID: e.ID, Distance: 1, Relayed: len(e.Relays) > 0, Capacity: uint64(e.Capacity),
+		ID: e.ID, Divergence: 1, Relayed: len(e.Relays) > 0, Capacity: uint64(e.Capacity),
 	}
 	c.Confirms = e.Features&view.FeatureConfirmations != 0
 	c.Bulk = !c.Relayed
@@ -134,16 +134,16 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 
 	switch {
 	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
-		c.Distance = 0
+		c.Divergence = 0
 		return c, peerHash != 0 && peerHash != m.dataHash
 	case own.Count == 0 || e.Summary.Count == 0:
 		return c, true
 	case own.Dimension != e.Summary.Dimension && peerHash != 0 && m.dataHash != 0:
-		c.Distance = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
+		c.Divergence = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
 		return c, true
 	}
 
-	c.Distance, ok = m.ownSummary.Distance(e)
+	c.Divergence, ok = m.ownSummary.Divergence(e)
 	hashesDiffer := peerHash != 0 && m.dataHash != 0 && peerHash != m.dataHash
 	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && !hashesDiffer
 	if c.Same && m.dataHash == 0 {

@@ -38,11 +38,11 @@ func (m *Machine) currentDataReport(id pki.ID) (report dataReport, ok bool) {
 
 // divergence returns the divergence of a peer's data from this node's. It is unknown for a running peer whose data
 // signature may be outdated. A peer that is dead or has left keeps its last value.
-func (m *Machine) divergence(e *view.Entry) (distance float64, comparable bool) {
+func (m *Machine) divergence(e *view.Entry) (divergence float64, comparable bool) {
 	if _, current := m.currentDataReport(e.ID); !current && !e.State.Fallen() {
 		return 0, false
 	}
-	return m.ownSummary.Distance(e)
+	return m.ownSummary.Divergence(e)
 }
 
 // dataSync returns whether a peer holds the same data as this node. The peer may be nil.

@@ -27,11 +27,11 @@ func (s *Save) Merge(later Save) bool {
 	if later.Own != nil {
 		s.Own = later.Own
 	}
-	if later.ReserveChanged {
-		s.Reserve, s.ReserveChanged = slices.Clone(later.Reserve), true // the machine reuses its slice
+	if later.AddressCacheChanged {
+		s.AddressCache, s.AddressCacheChanged = slices.Clone(later.AddressCache), true // the machine reuses its slice
 	}
-	if later.ServicesChanged {
-		s.Services, s.ServicesChanged = later.Services, true
+	if later.AddedSeedsChanged {
+		s.AddedSeeds, s.AddedSeedsChanged = later.AddedSeeds, true
 	}
 
 	s.Update(later)

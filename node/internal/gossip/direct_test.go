@@ -61,9 +61,9 @@ func TestStallIsDetectedFromDirectHeartbeats(t *testing.T) {
 func TestOverstatedOwnHeartbeatAgeRaisesNoThreshold(t *testing.T) {
 	nw, liar, honest := networkWithLiar(t)
 	sendLies(nw, time.Minute, liar, honest, func(*testNode) Message {
-		b := liar.Beat(nw.now)
+		b := liar.Heartbeat(nw.now)
 		b.Age += 10 * time.Second
-		return JoinRequest{Contact: liar.ownRecord, Beat: b}
+		return JoinRequest{MemberRecord: liar.ownRecord, Heartbeat: b}
 	})
 	expectNoFalseVerdicts(t, liar, honest)
 	honest[0].stall()
@@ -82,7 +82,7 @@ func TestUnderstatedOwnHeartbeatAgeHidesNoStall(t *testing.T) {
 			t.Fatalf("the stall is not detected after 10s: %s", undetected())
 		}
 		sendLies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
-			return JoinRequest{Contact: liar.ownRecord, Beat: view.Beat{Sequence: liar.heartbeat.Sequence, Link: liar.heartbeat.Link}}
+			return JoinRequest{MemberRecord: liar.ownRecord, Heartbeat: view.Heartbeat{Sequence: liar.heartbeat.Sequence, Link: liar.heartbeat.Link}}
 		})
 	}
 	expectNoFalseVerdicts(t, liar, honest)

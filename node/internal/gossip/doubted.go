@@ -50,7 +50,7 @@ func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bo
 
 // noteDeadAnswer records whether a dead peer that has answered a probe is making progress. A peer that makes progress
 // can still be listed as dead, until its next heartbeat or while it is flapping.
-func (m *Machine) noteDeadAnswer(now time.Time, e *view.Entry, reported view.Beat) {
+func (m *Machine) noteDeadAnswer(now time.Time, e *view.Entry, reported view.Heartbeat) {
 	if state := m.peerState(e.ID); m.detector.StillStalled(e, reported) {
 		state.stalled = now
 	} else {

@@ -35,7 +35,7 @@ const (
 // watchDuplicate checks a peer's newer member record for signs of a duplicate. A node that is
 // merely moved either leaves first or stays at its new address, and one whose host alternates
 // between networks keeps its incarnation.
-func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.Contact) {
+func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.MemberRecord) {
 	if before == nil || before.State == view.Left || c.Incarnation == before.Incarnation || slices.Equal(c.Addresses, before.Addresses) {
 		return
 	}
@@ -48,27 +48,27 @@ func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.Cont
 	watch.former, watch.moved = before.Addresses, now
 	// One return can be a real move back, but a second in a row means that two nodes take turns.
 	if watch.returns >= 2 {
-		m.alarmDuplicate(now, before.Contact, c)
+		m.alarmDuplicate(now, before.MemberRecord, c)
 	}
 }
 
 // alarmDuplicate reports that the member records a and b come from two nodes with one identity.
-func (m *Machine) alarmDuplicate(now time.Time, a, b *view.Contact) {
+func (m *Machine) alarmDuplicate(now time.Time, a, b *view.MemberRecord) {
 	m.alarm(now, &m.peerState(a.ID).duplicate.alarmed, duplicateAlarmSpacing, KindClone, Error, a.ID,
 		"two nodes are using this peer's identity, one at %s and one at %s", addressList(a), addressList(b))
 }
 
 // addressList formats a member record's addresses for a message.
-func addressList(c *view.Contact) string {
+func addressList(c *view.MemberRecord) string {
 	return cmp.Or(strings.Join(c.Addresses, ", "), "an unknown address")
 }
 
 // learnOwn handles a member record with this node's own ID. The record is from an earlier run if it is older than the
 // current one or the node was restored from a backup, and otherwise from a second holder of the identity. Unless the
 // record is older, the node reclaims the identity by publishing higher counters.
-func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.Contact) {
+func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.MemberRecord) {
 	switch {
-	case slices.Equal(c.Sealed.Payload, m.ownRecord.Sealed.Payload):
+	case slices.Equal(c.Envelope.Payload, m.ownRecord.Envelope.Payload):
 		return
 	case c.Sequence < m.ownRecord.Sequence && c.Incarnation <= m.ownRecord.Incarnation:
 		m.announceTo(now, from) // the peer rate-limited the newer record, and a second holder may answer if it asks

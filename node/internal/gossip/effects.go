@@ -12,17 +12,17 @@ import (
 // Effects is what the driver must do after a turn. A driver that saves in the background must hold
 // back what depends on Save; the writer in package core lists that.
 type Effects struct {
-	Save    Save
-	Sends   []Send
-	Visits  []Visit
-	Trust   bool // Machine.Trust has changed
-	Roles   bool // Machine.Roles, Machine.RolesSynchronized or a member's chain has changed
-	Order   bool // Machine.Order has changed
-	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
-	Notices []Notice
+	Save   Save
+	Sends  []Send
+	Visits []Visit
+	Trust  bool // Machine.Trust has changed
+	Roles  bool // Machine.Roles, Machine.RolesSynchronized or a member's chain has changed
+	Order  bool // Machine.Order has changed
+	Links  bool // the active peers have changed, or a dead peer has sent a heartbeat
+	Events []Event
 
 	Follow   *Follow
-	Streamed *StreamedBeat
+	Streamed *StreamedHeartbeat
 
 	OldEpochs bool // Machine.OldEpochs has changed
 
@@ -47,15 +47,15 @@ type Send struct {
 
 // Save lists the changes to write to disk. Nil and empty fields change nothing.
 type Save struct {
-	Own             *Own
-	Nominations     []records.SignedNomination // put, by token ID
-	DropNominations []pki.TokenID              // with their claims
-	Claims          []records.ClaimRecord      // put, by token and joiner
-	Reserve         []Address                  // replaces the address cache, if ReserveChanged; valid until the next turn
-	ReserveChanged  bool
-	Services        []string // replaces the added seed addresses, if ServicesChanged
-	ServicesChanged bool
-	Admissions      records.AdmissionLog
+	Own                 *Own
+	Nominations         []records.SignedNomination // put, by token ID
+	DropNominations     []pki.TokenID              // with their claims
+	Claims              []records.ClaimRecord      // put, by token and joiner
+	AddressCache        []Address                  // replaces the address cache, if AddressCacheChanged; valid until the next turn
+	AddressCacheChanged bool
+	AddedSeeds          []string // replaces the added seed addresses, if AddedSeedsChanged
+	AddedSeedsChanged   bool
+	Admissions          records.AdmissionLog
 
 	Tables       // each replaces the saved table, if Changed is set for its kind
 	Changed      [NumRecordKinds]bool
@@ -65,7 +65,7 @@ type Save struct {
 // IsZero reports whether there is nothing to save.
 func (s Save) IsZero() bool {
 	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 &&
-		!s.ReserveChanged && !s.ServicesChanged && !s.HeardChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
+		!s.AddressCacheChanged && !s.AddedSeedsChanged && !s.HeardChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
 }
 
 // Own holds this node's counters, which never decrease.
@@ -90,13 +90,13 @@ func (a Address) String() string {
 
 // Saved is the state that a machine starts from: the result of all earlier saves.
 type Saved struct {
-	Own         Own
-	Nominations []records.SignedNomination
-	Claims      []records.ClaimRecord
-	Reserve     []Address
-	Services    []string // seed addresses that an operator added
-	Seeds       []Seed
-	Admissions  records.AdmissionLog
+	Own          Own
+	Nominations  []records.SignedNomination
+	Claims       []records.ClaimRecord
+	AddressCache []Address
+	AddedSeeds   []string // seed addresses that an operator added
+	Seeds        []Seed
+	Admissions   records.AdmissionLog
 
 	// These are set only if the node has restarted in place.
 	Reach      *Reach
@@ -108,13 +108,13 @@ type Saved struct {
 // Saved returns the whole persistent state, for a driver that could not save the changes in
 // Effects. The result is valid until the next turn.
 func (m *Machine) Saved() Saved {
-	s := Saved{Own: m.own, Reserve: m.cache.list(), Services: m.services.added(), Admissions: m.absent.table.All()}
+	s := Saved{Own: m.own, AddressCache: m.cache.list(), AddedSeeds: m.seedAddresses.added(), Admissions: m.absent.table.All()}
 	m.records.export(&s)
 	return s
 }
 
-// A Notice is an event to report to the operator.
-type Notice struct {
+// An Event is an event to report to the operator.
+type Event struct {
 	Kind      Kind
 	Severity  Severity
 	Peer      pki.ID // the peer concerned; zero if none
@@ -199,14 +199,14 @@ func (m *Machine) Effects() Effects {
 	if m.effects.Trust {
 		m.rebuildTrust() // once per turn, however many records raised an epoch
 	}
-	if m.effects.Save.ReserveChanged {
-		m.effects.Save.Reserve = m.cache.list()
+	if m.effects.Save.AddressCacheChanged {
+		m.effects.Save.AddressCache = m.cache.list()
 	}
 	m.records.completeSave(&m.effects.Save)
 	m.absent.completeSave(&m.effects.Save)
 	m.extendTimeouts()
 	e := m.effects
-	e.Order = m.distances.Changed()
+	e.Order = m.latencies.Changed()
 	m.effects = Effects{}
 	return e
 }
@@ -214,7 +214,7 @@ func (m *Machine) Effects() Effects {
 // emit emits an event with a formatted description.
 func (m *Machine) emit(k Kind, s Severity, peer pki.ID, format string, args ...any) {
 	if m.cfg.reports(k, s) {
-		m.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
+		m.emitEvent(Event{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -222,11 +222,11 @@ func (m *Machine) emit(k Kind, s Severity, peer pki.ID, format string, args ...a
 func (c *Config) reports(k Kind, s Severity) bool { return !c.Terse || s != Info || k == KindLeft }
 
 // emitEvent emits an event, adding the peer's name and roles if they are known.
-func (m *Machine) emitEvent(n Notice) {
+func (m *Machine) emitEvent(n Event) {
 	if e := m.view.Get(n.Peer); e != nil {
 		n.Name, n.Roles = e.Name, m.records.rolesOf(e.Chain).Roles
 	}
-	m.effects.Notices = append(m.effects.Notices, n)
+	m.effects.Events = append(m.effects.Events, n)
 }
 
 // alarm emits an event at most once per spacing, for events that a peer could cause at will. It stores the time of the

@@ -24,11 +24,11 @@ func (m *Machine) Rotate(now time.Time) (epoch uint64, err error) {
 	return m.own.Epoch, nil
 }
 
-// LeafRefused records that a peer rejected this node's certificate as revoked, as happens after a
+// CertificateRefused records that a peer rejected this node's certificate as revoked, as happens after a
 // restore from a backup that predates the revocation. If no peer has accepted a call in this epoch,
 // the node rotates and retries all peers. It ignores the epoch that the peer reports, so a lying
 // peer can cause no more than that.
-func (m *Machine) LeafRefused(now time.Time) {
+func (m *Machine) CertificateRefused(now time.Time) {
 	if m.renewal.accepted || m.left || now.Before(m.renewal.next) {
 		return
 	}
@@ -45,10 +45,10 @@ func (m *Machine) LeafRefused(now time.Time) {
 	}
 }
 
-// RevokeLeaves revokes this node's earlier certificates, including on open connections, and
+// RevokeCertificates revokes this node's earlier certificates, including on open connections, and
 // notifies the active peers at once. The driver must have presented the new certificate to them
 // first.
-func (m *Machine) RevokeLeaves(now time.Time) error {
+func (m *Machine) RevokeCertificates(now time.Time) error {
 	old := m.own.MinEpoch
 	m.own.MinEpoch = m.own.Epoch
 	if err := m.publish(now); err != nil {

@@ -81,7 +81,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	// A suspended node may already have missed records, so it is no witness either.
 	returning := m.records.catchUp.returning(now) || m.suspended
 	c := m.send(now, to, ExchangeRequest{
-		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
+		Salt: salt, Digest: digest, Heartbeats: m.freshHeartbeats(now, held, state.lastPulled),
 		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		Gives: m.cfg.Gives, DataHash: m.dataHash, Returning: returning, Refill: m.refill(now),
@@ -98,12 +98,12 @@ func (m *Machine) refill(now time.Time) int {
 	if m.view.Full() || m.Whole(now) {
 		return 0
 	}
-	return min(max(m.view.FreeSlots(), minRefill), MaxContacts)
+	return min(max(m.view.FreeSlots(), minRefill), MaxMemberRecords)
 }
 
-// freshHeartbeats returns this node's heartbeat and those received after since, up to MaxBeats. Held has the view
+// freshHeartbeats returns this node's heartbeat and those received after since, up to MaxHeartbeats. Held has the view
 // entry for each index of the digest.
-func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.Time) []IndexedBeat {
+func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.Time) []IndexedHeartbeat {
 	heartbeats := m.scratch.fresh[:0]
 	if own := m.ownIndexedHeartbeat(now); own.Sequence > 0 {
 		heartbeats = append(heartbeats, own)
@@ -121,9 +121,9 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 		i := 1 + (start-1+k)%(len(held)-1)
 		e := held[i]
 		fresh := e.Seen.After(since) && e.Age(now) < m.cfg.Period
-		if fresh && running(e) && e.BeatSequence > 0 {
-			heartbeats = append(heartbeats, indexed(i, e.Contact, e.Beat(now)))
-			if len(heartbeats) == MaxBeats {
+		if fresh && running(e) && e.HeartbeatSequence > 0 {
+			heartbeats = append(heartbeats, indexed(i, e.MemberRecord, e.Heartbeat(now)))
+			if len(heartbeats) == MaxHeartbeats {
 				break
 			}
 		}
@@ -145,9 +145,9 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	reader := m.view.Read(req.Salt, req.Digest)
 	held := reader.Entries()
 	queuedBefore := len(m.outbox.pending)
-	m.applyHeartbeats(now, from, false, req.Beats, held, nil)
+	m.applyHeartbeats(now, from, false, req.Heartbeats, held, nil)
 	m.cancelForwarding(now, queuedBefore)
-	m.metIn(now, from, req.Beats, held)
+	m.metIn(now, from, req.Heartbeats, held)
 	if reader.Lacks() {
 		m.scheduleExchange(now, from)
 	}
@@ -162,7 +162,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
-	m.leaves.addMissed(now, &resp.Contacts, &resp.LeaveNotices, reader.Misses)
+	m.leaves.addMissed(now, &resp.MemberRecords, &resp.LeaveNotices, reader.Misses)
 	resp.FullLeaves = m.leaves.fullLeaves(now)
 	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
@@ -185,14 +185,14 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	if n := len(m.view.Entries()); n > 0 {
 		start = m.cfg.Random.IntN(n)
 	}
-	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
+	d := reader.Delta(now, m.ownEntry(), MaxHeartbeats, MaxMemberRecords, MaxMemberRecordBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(),
+		MemberRecords: d.MemberRecords, AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(),
 		Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now), Returning: m.records.catchUp.returning(now),
 	}
-	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
-	for i, b := range d.Beats {
-		resp.Beats = append(resp.Beats, IndexedBeat{Index: d.Places[i], Contact: d.Low[i], Beat: b})
+	resp.Heartbeats = m.cfg.Spare.heartbeats(len(d.Heartbeats))
+	for i, b := range d.Heartbeats {
+		resp.Heartbeats = append(resp.Heartbeats, IndexedHeartbeat{Index: d.Places[i], RecordSequence: d.Low[i], Heartbeat: b})
 	}
 	return resp
 }
@@ -222,12 +222,12 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	m.leaves.takeNotices(now, c.to, resp.LeaveNotices)
 
 	queuedBefore := len(m.outbox.pending)
-	newer := m.learnAll(now, c.to, resp.Contacts)
-	m.applyHeartbeats(now, c.to, true, resp.Beats, c.held, resp.Contacts)
+	newer := m.learnAll(now, c.to, resp.MemberRecords)
+	m.applyHeartbeats(now, c.to, true, resp.Heartbeats, c.held, resp.MemberRecords)
 	m.cancelForwarding(now, queuedBefore)
 
 	if !m.detector.Outdated(now, c.begun) {
-		m.metIn(now, c.to, resp.Beats, c.held)
+		m.metIn(now, c.to, resp.Heartbeats, c.held)
 	}
 	if m.mode() == pki.Server {
 		m.answeredHints(now, c.to, resp.Hints, true)
@@ -238,18 +238,18 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		return
 	}
 	state.soonWait = 0
-	if fillsMessage(resp.Contacts) {
+	if fillsMessage(resp.MemberRecords) {
 		m.scheduleExchange(now, c.to) // there may be more
 	}
 }
 
 // fillsMessage reports whether a message with these member records may have no space for another.
-func fillsMessage(records []*view.Contact) bool {
+func fillsMessage(records []*view.MemberRecord) bool {
 	bytes := 0
 	for _, c := range records {
 		bytes += c.Size()
 	}
-	return len(records) == MaxContacts || bytes > MaxContactBytes-pki.MaxPayload-pki.SealSize
+	return len(records) == MaxMemberRecords || bytes > MaxMemberRecordBytes-pki.MaxPayload-pki.SignatureSize
 }
 
 // compareState handles the hashes with which an exchange partner summarizes its state. They are no older than asOf.

@@ -27,7 +27,7 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 		}
 	}
 	reports := 0
-	for _, n := range a.Effects().Notices {
+	for _, n := range a.Effects().Events {
 		if n.Kind == KindHalted {
 			reports++
 		}

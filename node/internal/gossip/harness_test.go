@@ -71,7 +71,7 @@ type testNode struct {
 	overwhelmed     bool          // it finishes no handshake, so every call to it fails
 	lacks           uint32        // the feature flags that its member record omits
 	timerGeneration int           // incremented to cancel the pending timer
-	events          []Notice
+	events          []Event
 	sent            map[string]int // number of requests, by message name
 	signaturesSent  int            // data signatures
 	advances        int
@@ -136,7 +136,7 @@ func (nw *testNetwork) startServers(n int) {
 	for i := range n {
 		a := nw.addNode(fmt.Sprintf("n%02d", i), nw.firstNode(), pki.Server)
 		if i > 0 {
-			a.step(func() { a.Introduce(nw.now, nw.nodes[0].ID(), []*view.Contact{nw.nodes[0].Contact()}) })
+			a.step(func() { a.Introduce(nw.now, nw.nodes[0].ID(), []*view.MemberRecord{nw.nodes[0].MemberRecord()}) })
 		}
 	}
 }
@@ -157,9 +157,9 @@ func (tn *testNode) start() {
 	leaveSecret := io.LimitReader(randomReader{rand.New(rand.NewPCG(seed, 3))}, int64(len(view.Link{})))
 	cfg := Config{
 		Identity: tn.identity, Genesis: nw.genesis, Chain: tn.chain, Settings: Settings{Name: tn.name, Interval: cmp.Or(tn.interval, time.Second)},
-		Period:   cmp.Or(tn.interval, time.Second),
-		LeafLife: 24 * time.Hour, TableLimit: nw.tableLimit,
-		Random: rand.New(rand.NewPCG(seed, 2)), Secrets: io.MultiReader(leaveSecret, randomReader{nw.random}), Seal: tn.sign,
+		Period:          cmp.Or(tn.interval, time.Second),
+		CertificateLife: 24 * time.Hour, TableLimit: nw.tableLimit,
+		Random: rand.New(rand.NewPCG(seed, 2)), Secrets: io.MultiReader(leaveSecret, randomReader{nw.random}), Sign: tn.sign,
 	}
 	cfg.ViewSize = nw.viewSize
 	if tn.chain.Mode() == pki.Server {
@@ -211,10 +211,10 @@ func (s randomReader) Read(b []byte) (int, error) {
 }
 
 // sign simulates signing a member record. Different versions of a record get different payloads.
-func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
+func (tn *testNode) sign(c view.MemberRecord) (*view.MemberRecord, error) {
 	c.ID, c.Key = tn.identity.ID(), tn.identity.Key()
 	c.Features &^= tn.lacks
-	c.Sealed = pki.Envelope{Key: c.Key, Payload: fmt.Appendf(nil, "%s %d %d %x %t", c.ID, c.Sequence, c.Incarnation, c.Anchor, c.Left)}
+	c.Envelope = pki.Envelope{Key: c.Key, Payload: fmt.Appendf(nil, "%s %d %d %x %t", c.ID, c.Sequence, c.Incarnation, c.Anchor, c.Left)}
 	return &c, nil
 }
 
@@ -222,7 +222,7 @@ func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
 func cloneSaved(s Saved) Saved {
 	s.Nominations = slices.Clone(s.Nominations)
 	s.Claims = slices.Clone(s.Claims)
-	s.Reserve = slices.Clone(s.Reserve)
+	s.AddressCache = slices.Clone(s.AddressCache)
 	s.Admissions.Records = slices.Clone(s.Admissions.Records)
 	return s
 }
@@ -294,14 +294,14 @@ func (tn *testNode) flush() {
 		nw.deliver(tn, s)
 	}
 	tn.applyStreams(e)
-	e.Notices = slices.DeleteFunc(e.Notices, func(n Notice) bool { return n.Record != nil }) // audit entries are not events
-	for _, n := range e.Notices {
+	e.Events = slices.DeleteFunc(e.Events, func(n Event) bool { return n.Record != nil }) // audit entries are not events
+	for _, n := range e.Events {
 		nw.tracef("%s emits %+v", tn.name, n)
 		if nw.strict && (n.Kind == KindMisbehaved || n.Kind == KindClone) {
 			nw.t.Errorf("%s wrongly reported %s as misbehaving or cloned: %s", tn.name, n.Name, n.Detail)
 		}
 	}
-	tn.events = append(tn.events, e.Notices...)
+	tn.events = append(tn.events, e.Events...)
 	tn.checkInvariants()
 	if nw.afterStep != nil {
 		nw.afterStep(tn)
@@ -353,8 +353,8 @@ func (tn *testNode) save(s Save) {
 		}
 		tn.disk.Claims = append(tn.disk.Claims, c)
 	}
-	if s.ReserveChanged {
-		tn.disk.Reserve = slices.Clone(s.Reserve)
+	if s.AddressCacheChanged {
+		tn.disk.AddressCache = slices.Clone(s.AddressCache)
 	}
 	if s.Admissions.Rewrite {
 		tn.disk.Admissions.Records = nil
@@ -498,17 +498,17 @@ func (nw *testNetwork) allAlive() string {
 
 // fakeMember returns the record of a member that does not exist. The same node and n always give the same ID. The
 // record carries this node's chain, so evicting this node evicts the fake member too.
-func (tn *testNode) fakeMember(n int) *view.Contact {
+func (tn *testNode) fakeMember(n int) *view.MemberRecord {
 	id := pki.ID(sha256.Sum256(fmt.Appendf(nil, "%s %d", tn.name, n)))
-	return &view.Contact{
+	return &view.MemberRecord{
 		ID: id, Name: fmt.Sprint("x", n), Mode: pki.Server, Sequence: 1, NotAfter: tn.nw.now.Add(72 * time.Hour).Unix(), Incarnation: 1, Period: time.Second,
-		Chain: tn.chain, Addresses: []string{fmt.Sprintf("x%d:1", n)}, Features: view.Features, Sealed: pki.Envelope{Payload: id[:]},
+		Chain: tn.chain, Addresses: []string{fmt.Sprintf("x%d:1", n)}, Features: view.Features, Envelope: pki.Envelope{Payload: id[:]},
 	}
 }
 
 // putMember adds a member record to the node's view in the given state, which does not time out for an
 // hour.
-func (tn *testNode) putMember(c *view.Contact, state view.State) *view.Entry {
+func (tn *testNode) putMember(c *view.MemberRecord, state view.State) *view.Entry {
 	e, _ := tn.view.Put(tn.nw.now, c)
 	e.State, e.Seen = state, tn.nw.now.Add(time.Hour)
 	return e

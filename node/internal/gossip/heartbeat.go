@@ -11,7 +11,7 @@ func (m *Machine) advanceHeartbeat(now time.Time) error {
 	if m.detector.Halted(now) {
 		return nil
 	}
-	if m.heartbeat.Sequence == view.LadderLength {
+	if m.heartbeat.Sequence == view.HashChainLength {
 		if err := m.newIncarnation(now); err != nil {
 			return err
 		}
@@ -27,8 +27,8 @@ func (m *Machine) advanceHeartbeat(now time.Time) error {
 	return nil
 }
 
-// Beat returns this node's latest heartbeat with its current age. Its sequence is 0 before the first.
-func (m *Machine) Beat(now time.Time) view.Beat {
+// Heartbeat returns this node's latest heartbeat with its current age. Its sequence is 0 before the first.
+func (m *Machine) Heartbeat(now time.Time) view.Heartbeat {
 	b := m.heartbeat
 	if b.Sequence > 0 {
 		b.Age = now.Sub(m.published)

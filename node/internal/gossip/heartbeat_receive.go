@@ -8,10 +8,10 @@ import (
 )
 
 // applyHeartbeats handles a message's heartbeats and returns how many were new. Their indexes refer to held, and
-// continue into contacts. A heartbeat that exceeds the message's remaining hash budget is skipped, so a lying peer
+// continue into memberRecords. A heartbeat that exceeds the message's remaining hash budget is skipped, so a lying peer
 // wastes only the budget of its own message.
-func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, isResponse bool, heartbeats []IndexedBeat,
-	held []*view.Entry, contacts []*view.Contact,
+func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, isResponse bool, heartbeats []IndexedHeartbeat,
+	held []*view.Entry, memberRecords []*view.MemberRecord,
 ) (news int) {
 	budget := uint64(maxHashes)
 	for _, b := range heartbeats {
@@ -19,10 +19,10 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, isResponse bool, h
 		switch {
 		case b.Index < len(held):
 			e = m.view.Still(held[b.Index])
-		case b.Index-len(held) < len(contacts):
-			e = m.view.Get(contacts[b.Index-len(held)].ID)
+		case b.Index-len(held) < len(memberRecords):
+			e = m.view.Get(memberRecords[b.Index-len(held)].ID)
 		}
-		cost := e.Steps(b.Contact, b.Beat)
+		cost := e.Steps(b.RecordSequence, b.Heartbeat)
 		if cost > budget {
 			continue
 		}
@@ -37,7 +37,7 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, isResponse bool, h
 }
 
 // applyHeartbeat handles one heartbeat of the peer e, which may be nil.
-func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, isResponse bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
+func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, isResponse bool, e *view.Entry, b IndexedHeartbeat) view.HeartbeatVerdict {
 	if e == nil {
 		return view.Unheld
 	}
@@ -47,11 +47,11 @@ func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, isResponse bool, e 
 
 	previouslySeen := e.Seen
 	var age time.Duration
-	if e.BeatSequence < b.Sequence {
+	if e.HeartbeatSequence < b.Sequence {
 		age = e.Completed(now) // before the update
 	}
 
-	verdict := e.Advance(now, b.Contact, b.Beat)
+	verdict := e.Advance(now, b.RecordSequence, b.Heartbeat)
 	if isResponse && m.detector.Slack() == 0 && (verdict == view.Advanced || verdict == view.Revived) {
 		e.Relied()
 	}
@@ -94,12 +94,12 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 
 	if formerState == view.Unheard {
 		m.detector.Came(now)
-		m.distances.Came(e)
+		m.latencies.Came(e)
 		m.hastenExchange(now)
 	}
 	if e.Mode == pki.Server {
 		m.wake(now)
-		m.cache.heard(now, e.Contact, m.view)
+		m.cache.heard(now, e.MemberRecord, m.view)
 		if formerState == view.Dead || !e.Instead {
 			m.queue(now, e.ID)
 		}

@@ -17,5 +17,5 @@ func (m *Machine) Held(id pki.ID) *view.Entry { return m.view.Get(id) }
 // ActivePeers returns the active peers, sorted by ID.
 func (m *Machine) ActivePeers() []pki.ID { return m.active.ids }
 
-// Reserve returns the address cache, sorted by ID.
-func (m *Machine) Reserve() []Address { return m.cache.entries }
+// AddressCache returns the address cache, sorted by ID.
+func (m *Machine) AddressCache() []Address { return m.cache.entries }

@@ -9,41 +9,41 @@ import (
 
 // receiveJoin answers a member that introduces itself.
 func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Message {
-	resp := JoinResponse{Contact: m.ownRecord, Beat: m.Beat(now), Observed: req.Observed}
-	if req.Contact.ID != from {
+	resp := JoinResponse{MemberRecord: m.ownRecord, Heartbeat: m.Heartbeat(now), Observed: req.Observed}
+	if req.MemberRecord.ID != from {
 		return resp // already checked; a join introduces only the caller
 	}
 
-	if req.Contact.OldRelease() {
-		m.learn(now, from, req.Contact) // only to take its revocation and report it; the transport refuses the call
+	if req.MemberRecord.OldRelease() {
+		m.learn(now, from, req.MemberRecord) // only to take its revocation and report it; the transport refuses the call
 		return resp
 	}
 
-	if req.Parted && req.Contact.Mode == pki.Client {
-		resp.Contacts = m.receiveParted(now, from)
+	if req.Parted && req.MemberRecord.Mode == pki.Client {
+		resp.MemberRecords = m.receiveParted(now, from)
 		return resp
 	}
 
 	// A member's first join is urgent, so this is where the node records its admission.
 	if req.Urgent {
-		m.absent.recordMember(now, req.Contact, true)
-		if req.Contact.Mode == pki.Server && req.Beat.Sequence == 0 && !req.Active {
+		m.absent.recordMember(now, req.MemberRecord, true)
+		if req.MemberRecord.Mode == pki.Server && req.Heartbeat.Sequence == 0 && !req.Active {
 			return resp // it is withdrawn and about to exit
 		}
 	}
 
-	verdict := m.learn(now, from, req.Contact)
+	verdict := m.learn(now, from, req.MemberRecord)
 	fillsFreeSlot := req.Active && len(m.active.ids) < MaxActive
 	if verdict == view.Full && (req.Urgent || fillsFreeSlot) {
-		m.admitToFullView(now, from, req.Contact)
+		m.admitToFullView(now, from, req.MemberRecord)
 	}
 	if req.Sample {
-		resp.Contacts = m.receiveStep(now, req.Contact, verdict)
+		resp.MemberRecords = m.receiveStep(now, req.MemberRecord, verdict)
 	}
 
-	if req.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, from, false, m.view.Get(from), indexed(0, req.Contact, req.Beat))
-		m.met(now, from, req.Beat)
+	if req.Heartbeat.Sequence > 0 {
+		m.applyHeartbeat(now, from, false, m.view.Get(from), indexed(0, req.MemberRecord, req.Heartbeat))
+		m.met(now, from, req.Heartbeat)
 	}
 
 	if e := m.view.Get(from); e != nil {
@@ -54,7 +54,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	}
 
 	if req.Urgent {
-		resp.Contacts = m.introduce(from) // a caller with enough active peers learns of others by exchanges
+		resp.MemberRecords = m.introduce(from) // a caller with enough active peers learns of others by exchanges
 	}
 	return resp
 }
@@ -77,12 +77,12 @@ func (m *Machine) admitActive(now time.Time, id pki.ID, urgent bool) bool {
 }
 
 // introduce returns a random selection of other live server-mode peers.
-func (m *Machine) introduce(to pki.ID) (out []*view.Contact) {
+func (m *Machine) introduce(to pki.ID) (out []*view.MemberRecord) {
 	entries := m.view.Entries()
 	for _, i := range m.cfg.Random.Perm(len(entries)) {
 		e := entries[i]
 		if e.ID != to && e.Mode == pki.Server && e.State == view.Alive && len(out) < MaxIntroduced && e.Current(m.nextCheck) {
-			out = append(out, e.Contact)
+			out = append(out, e.MemberRecord)
 		}
 	}
 	return out
@@ -101,8 +101,8 @@ func (m *Machine) joinAnswered(now time.Time, c *call, resp JoinResponse) {
 		m.joined(now, c, resp)
 		m.endServerWalk(now, c)
 	}
-	if resp.Contact.ID == c.to {
-		m.partUnlessActive(now, resp.Contact)
+	if resp.MemberRecord.ID == c.to {
+		m.partUnlessActive(now, resp.MemberRecord)
 	}
 }
 
@@ -121,22 +121,22 @@ func (m *Machine) joinFailed(now time.Time, c *call, req JoinRequest) {
 
 // joined handles the response to a join.
 func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
-	if m.left || resp.Contact.ID != c.to {
+	if m.left || resp.MemberRecord.ID != c.to {
 		return
 	}
 
 	m.reach.observe(c.to, resp.Observed)
-	if c.bridges && resp.Active && !resp.Contact.OldRelease() {
+	if c.bridges && resp.Active && !resp.MemberRecord.OldRelease() {
 		m.bridged(now, c.to)
 	}
 
-	if m.learn(now, c.to, resp.Contact) == view.Full {
+	if m.learn(now, c.to, resp.MemberRecord) == view.Full {
 		m.admitResponder(now, resp)
 	}
 	m.takeJoinHeartbeat(now, c, resp)
 
 	queuedBefore := len(m.outbox.pending)
-	m.learnAll(now, c.to, resp.Contacts)
+	m.learnAll(now, c.to, resp.MemberRecords)
 	m.cancelForwarding(now, queuedBefore)
 
 	e := m.view.Get(c.to)
@@ -176,12 +176,12 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 
 // takeJoinHeartbeat applies the responder's heartbeat in the response to a join.
 func (m *Machine) takeJoinHeartbeat(now time.Time, c *call, resp JoinResponse) {
-	if resp.Beat.Sequence == 0 {
+	if resp.Heartbeat.Sequence == 0 {
 		return
 	}
-	m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.Contact, resp.Beat))
+	m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.MemberRecord, resp.Heartbeat))
 	if !m.detector.Outdated(now, c.begun) {
-		m.met(now, c.to, resp.Beat)
+		m.met(now, c.to, resp.Heartbeat)
 	}
 }
 
@@ -202,11 +202,11 @@ func (m *Machine) sendJoin(now time.Time, id pki.ID, req JoinRequest) *call {
 
 // Introduce stores the member records that an acceptor gave this joining node. They are saved at
 // once, because a node that crashed without any address would stay isolated.
-func (m *Machine) Introduce(now time.Time, from pki.ID, contacts []*view.Contact) {
-	m.learnAll(now, from, contacts)
+func (m *Machine) Introduce(now time.Time, from pki.ID, memberRecords []*view.MemberRecord) {
+	m.learnAll(now, from, memberRecords)
 	m.saveCache(now)
 	if m.left { // the acceptor has no other record of a node that joins with a standing token
-		m.send(now, from, JoinRequest{Contact: m.ownRecord, Urgent: true})
+		m.send(now, from, JoinRequest{MemberRecord: m.ownRecord, Urgent: true})
 		return
 	}
 	m.seekActive(now)
@@ -218,9 +218,9 @@ func (m *Machine) Withdraw() { m.left = true }
 
 // Meet adds a joining node that this acceptor has dialed back, given its member record and its
 // response. Its addresses are not gossiped before this.
-func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
+func (m *Machine) Meet(now time.Time, record *view.MemberRecord, resp JoinResponse) {
 	m.absent.recordMember(now, record, true)
-	if resp.Beat.Sequence == 0 && !resp.Active {
+	if resp.Heartbeat.Sequence == 0 && !resp.Active {
 		m.awaitNewcomer(now, record) // it is withdrawn and about to exit
 		return
 	}
@@ -230,11 +230,11 @@ func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
 
 // Greeting returns the request with which this node introduces itself.
 func (m *Machine) Greeting(now time.Time) JoinRequest {
-	return JoinRequest{Contact: m.ownRecord, Beat: m.Beat(now), Active: m.mode() == pki.Server, Urgent: len(m.active.ids) < fewActive}
+	return JoinRequest{MemberRecord: m.ownRecord, Heartbeat: m.Heartbeat(now), Active: m.mode() == pki.Server, Urgent: len(m.active.ids) < fewActive}
 }
 
 // Introduction returns the member records for a joining node: this node's and some random peers'.
-func (m *Machine) Introduction(joiner pki.ID) []*view.Contact {
+func (m *Machine) Introduction(joiner pki.ID) []*view.MemberRecord {
 	others := m.introduce(joiner)
-	return append([]*view.Contact{m.ownRecord}, others[:min(len(others), MaxIntroduced-1)]...)
+	return append([]*view.MemberRecord{m.ownRecord}, others[:min(len(others), MaxIntroduced-1)]...)
 }

@@ -26,7 +26,7 @@ type (
 const measureTimeout = 5 * time.Second
 
 // Order returns the current virtual query order, which lists each eligible peer once.
-func (m *Machine) Order(now time.Time) []Place { return m.distances.Order(now) }
+func (m *Machine) Order(now time.Time) []Place { return m.latencies.Order(now) }
 
 // Warm reports whether an idle connection to the peer should stay open.
 func (m *Machine) Warm(id pki.ID) bool {
@@ -34,12 +34,12 @@ func (m *Machine) Warm(id pki.ID) bool {
 		return true
 	}
 	eitherQuiet := m.quiet() || m.quietPeer(id)
-	return !eitherQuiet && m.distances.Warm(id)
+	return !eitherQuiet && m.latencies.Warm(id)
 }
 
 // Timed records the round trips that this node measured during a peer's RTT probe.
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
-	m.distances.Visited(now, id, rtts)
+	m.latencies.Visited(now, id, rtts)
 	if m.Active(id) {
 		m.reach.noteCall(now, id, PingRequest{})
 	}
@@ -47,15 +47,15 @@ func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 
 // measure sends the RTT probes that are due.
 func (m *Machine) measure(now time.Time) {
-	m.distances.Starting = m.detector.Starting(now)
-	m.distances.Idle = m.idle(now)
-	m.distances.Partial = !m.Whole(now)
+	m.latencies.Starting = m.detector.Starting(now)
+	m.latencies.Idle = m.idle(now)
+	m.latencies.Partial = !m.Whole(now)
 	var dialable func(pki.ID) bool
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && m.peerState(id).mayDial(now) }
 	}
 	shortOfCPU := m.detector.Strained() || m.Overloaded()
-	pings := m.distances.Pings(now, m.active.ids, shortOfCPU, dialable)
+	pings := m.latencies.Pings(now, m.active.ids, shortOfCPU, dialable)
 	m.sendPings(now, m.skipQuieter(now, pings))
 }
 
@@ -69,7 +69,7 @@ func (m *Machine) skipQuieter(now time.Time, pings []latency.Ping) []latency.Pin
 		if e.Active || e.Unreachable || !m.quieter(e) {
 			kept = append(kept, p)
 		} else {
-			m.distances.Answered(now, p.To, nil)
+			m.latencies.Answered(now, p.To, nil)
 		}
 	}
 	return kept
@@ -80,7 +80,7 @@ func (m *Machine) skipQuieter(now time.Time, pings []latency.Ping) []latency.Pin
 // and whenever the order changes.
 func (m *Machine) MeasureProviders(now time.Time, ids []pki.ID) {
 	if !m.left {
-		m.sendPings(now, m.distances.PingProviders(now, ids, m.Overloaded()))
+		m.sendPings(now, m.latencies.PingProviders(now, ids, m.Overloaded()))
 	}
 }
 
@@ -99,7 +99,7 @@ func (m *Machine) reportOrder() {
 	if m.cfg.Terse {
 		return
 	}
-	if moves := m.distances.Moves(); moves != "" {
+	if moves := m.latencies.Moves(); moves != "" {
 		m.emit(KindOrder, Info, pki.ID{}, "%s", moves)
 	}
 }

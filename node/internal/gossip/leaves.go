@@ -69,7 +69,7 @@ func newRecentLeaves(p part[leavesHost]) *recentLeaves {
 }
 
 // outdates reports whether the owner of a member record is known to have left since.
-func (rl *recentLeaves) outdates(c *view.Contact) bool {
+func (rl *recentLeaves) outdates(c *view.MemberRecord) bool {
 	if l := rl.records.byKey[c.ID]; l != nil && l.record.Sequence > c.Sequence {
 		return true
 	}
@@ -77,7 +77,7 @@ func (rl *recentLeaves) outdates(c *view.Contact) bool {
 }
 
 // takeRecord remembers the member record of a leave and passes the leave on, if it is new.
-func (rl *recentLeaves) takeRecord(now time.Time, from pki.ID, c *view.Contact) {
+func (rl *recentLeaves) takeRecord(now time.Time, from pki.ID, c *view.MemberRecord) {
 	if known := rl.records.byKey[c.ID]; known != nil {
 		hasty := now.Sub(known.at) < leaveSpacing && rl.view.Get(c.ID) == nil
 		if known.record.Sequence >= c.Sequence || hasty {
@@ -109,7 +109,7 @@ func (rl *recentLeaves) needsRecord(now time.Time, l *leave) bool {
 }
 
 // noteSender records that a peer has a member record, and needs no push of it.
-func (rl *recentLeaves) noteSender(from pki.ID, c *view.Contact) {
+func (rl *recentLeaves) noteSender(from pki.ID, c *view.MemberRecord) {
 	if l := rl.records.byKey[c.ID]; l != nil && l.record.Sequence == c.Sequence {
 		l.noteSender(from)
 	}
@@ -191,7 +191,7 @@ func (rl *recentLeaves) fullLeaves(now time.Time) time.Duration {
 }
 
 // addMissed adds to a response the leaves that the caller has missed, according to missed.
-func (rl *recentLeaves) addMissed(now time.Time, records *[]*view.Contact, notices *[]view.LeaveNotice, missed func(view.LeaveNotice) bool) {
+func (rl *recentLeaves) addMissed(now time.Time, records *[]*view.MemberRecord, notices *[]view.LeaveNotice, missed func(view.LeaveNotice) bool) {
 	for l := range rl.notices.newestFirst {
 		if !missed(l.notice) {
 			continue

@@ -46,7 +46,7 @@ func (rl *recentLeaves) push(now time.Time) {
 	hasNews := func(e *view.Entry) bool {
 		req := rl.pushFor(e, batch)
 		announces := batch.announces && req.FullLeaves > 0
-		return announces || len(req.Contacts) > 0 || len(req.LeaveNotices) > 0
+		return announces || len(req.MemberRecords) > 0 || len(req.LeaveNotices) > 0
 	}
 	if rl.mode() == pki.Server {
 		for _, id := range rl.pushTargets(targets, hasNews) {
@@ -74,7 +74,7 @@ func (rl *recentLeaves) push(now time.Time) {
 
 // nextBatch returns as many of the waiting leaves as fit into a push.
 func (rl *recentLeaves) nextBatch(now time.Time) leaveBatch {
-	var records []*view.Contact
+	var records []*view.MemberRecord
 	for _, l := range rl.records.waiting {
 		if fillsMessage(records) {
 			break
@@ -92,7 +92,7 @@ func (rl *recentLeaves) nextBatch(now time.Time) leaveBatch {
 // pushFor returns the part of a batch that a peer lacks and understands.
 func (rl *recentLeaves) pushFor(to *view.Entry, batch leaveBatch) (req PushRequest) {
 	for l := range rl.records.lackedBy(to.ID, batch.records) {
-		req.Contacts = append(req.Contacts, l.record)
+		req.MemberRecords = append(req.MemberRecords, l.record)
 	}
 	for l := range rl.notices.lackedBy(to.ID, batch.notices) {
 		req.LeaveNotices = append(req.LeaveNotices, l.notice)

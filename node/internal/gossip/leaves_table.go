@@ -12,10 +12,10 @@ import (
 // A leave is a graceful leave that this node has heard of, whether or not it lists the member.
 type leave struct {
 	notice  view.LeaveNotice
-	record  *view.Contact // nil in the table of notices
-	at      time.Time     // when it arrived
-	waiting bool          // it is queued for a push
-	senders []pki.ID      // the peers that have sent it while it was waiting, and need no push
+	record  *view.MemberRecord // nil in the table of notices
+	at      time.Time          // when it arrived
+	waiting bool               // it is queued for a push
+	senders []pki.ID           // the peers that have sent it while it was waiting, and need no push
 }
 
 // noteSender records that a peer has the leave.

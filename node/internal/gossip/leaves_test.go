@@ -49,7 +49,7 @@ func (nw *largeNetwork) countRequests(tn *testNode, e Effects) {
 	for _, s := range e.Sends {
 		if push, ok := s.Request.(PushRequest); ok {
 			nw.notices[tn] += len(push.LeaveNotices)
-			nw.pushedRecords += lists.Count(push.Contacts, func(c *view.Contact) bool { return c.Left && c.ID != tn.ID() })
+			nw.pushedRecords += lists.Count(push.MemberRecords, func(c *view.MemberRecord) bool { return c.Left && c.ID != tn.ID() })
 		}
 	}
 }
@@ -176,7 +176,7 @@ func TestFloodOfLeaveNotices(t *testing.T) {
 				if got := nw.notices[tn]; got > pushed+MaxActive*MaxLeaveNotices { // and one push to all active peers
 					t.Errorf("%s sent %d notices in %d s, want about %d at most", tn.name, got, seconds, pushed)
 				}
-				if i := slices.IndexFunc(tn.events, func(n Notice) bool { return n.Kind == KindLeft && nw.byID[n.Peer].Machine != nil }); i >= 0 {
+				if i := slices.IndexFunc(tn.events, func(n Event) bool { return n.Kind == KindLeft && nw.byID[n.Peer].Machine != nil }); i >= 0 {
 					t.Errorf("%s reported a leave of the running member %s", tn.name, tn.events[i].Name)
 				}
 			}
@@ -206,7 +206,7 @@ func fullPair(t *testing.T) (nw *testNetwork, holder, peer *testNode, notice vie
 	nw, holder, peer = convergedPair(t)
 	holder.fillView()
 	holder.crowded = nw.now
-	notice = view.LeaveNotice{Prefix: peer.ID().Prefix(), Sequence: uint32(peer.Contact().Sequence + 1), Secret: peer.leaveSecret}
+	notice = view.LeaveNotice{Prefix: peer.ID().Prefix(), Sequence: uint32(peer.MemberRecord().Sequence + 1), Secret: peer.leaveSecret}
 	return nw, holder, peer, notice
 }
 
@@ -219,7 +219,7 @@ func (tn *testNode) takeNotice(n view.LeaveNotice, peer *testNode) view.State {
 // Only the secret of a member's present run makes it leave.
 func TestLeaveNoticesCannotBeForged(t *testing.T) {
 	nw, holder, peer, notice := fullPair(t)
-	for name, secret := range map[string]view.Link{"no secret": {}, "another's secret": holder.leaveSecret, "the hash": peer.Contact().LeaveProof} {
+	for name, secret := range map[string]view.Link{"no secret": {}, "another's secret": holder.leaveSecret, "the hash": peer.MemberRecord().LeaveProof} {
 		if got := holder.takeNotice(view.LeaveNotice{Prefix: notice.Prefix, Sequence: notice.Sequence, Secret: secret}, peer); got != view.Alive {
 			t.Errorf("after a notice with %s, the peer is %s, want alive", name, got)
 		}
@@ -230,7 +230,7 @@ func TestLeaveNoticesCannotBeForged(t *testing.T) {
 
 	// A record that the member signed just before it left must not bring it back.
 	peer.step(func() { _ = peer.publish(nw.now) })
-	holder.step(func() { holder.learn(nw.now, peer.ID(), peer.Contact()) })
+	holder.step(func() { holder.learn(nw.now, peer.ID(), peer.MemberRecord()) })
 	if got := holder.view.Get(peer.ID()).State; got != view.Left {
 		t.Errorf("after a late record of the same run, the peer is %s, want left", got)
 	}
@@ -254,10 +254,10 @@ func TestMissedLeavesAreRepaired(t *testing.T) {
 		t.Errorf("the response to a hint has the notices %v, want %v", hinted.LeaveNotices, want)
 	}
 
-	listed := view.Version{Hash: view.SaltedHash(1, peer.ID()), Contact: notice.Sequence - 1, Beat: 5}
+	listed := view.Version{Hash: view.SaltedHash(1, peer.ID()), RecordSequence: notice.Sequence - 1, Heartbeat: 5}
 	left, restarted := listed, listed
-	left.Beat = view.LadderLength
-	restarted.Contact = notice.Sequence + 1
+	left.Heartbeat = view.HashChainLength
+	restarted.RecordSequence = notice.Sequence + 1
 	for version, want := range map[view.Version][]view.LeaveNotice{listed: want, left: nil, restarted: nil} {
 		resp := holder.Receive(nw.now, pki.ID{1}, ExchangeRequest{Salt: 1, Digest: []view.Version{{}, version}, Full: true}).(ExchangeResponse)
 		if !slices.Equal(resp.LeaveNotices, want) {
@@ -300,8 +300,8 @@ func TestLeaveKeepsAViewCalm(t *testing.T) {
 	}
 
 	nw.onResponse = func(caller, _ *testNode, _, resp Message) Message {
-		if resp, ok := resp.(ExchangeResponse); ok && len(resp.Contacts) > minRefill+1 {
-			t.Errorf("%s fetched %d records for one free slot", caller.name, len(resp.Contacts))
+		if resp, ok := resp.(ExchangeResponse); ok && len(resp.MemberRecords) > minRefill+1 {
+			t.Errorf("%s fetched %d records for one free slot", caller.name, len(resp.MemberRecords))
 		}
 		return resp
 	}
@@ -317,11 +317,11 @@ func TestLeaveKeepsAViewCalm(t *testing.T) {
 // A node notices the return of a pinned peer, although no gossip brings it and the peer does not call.
 func TestPinnedPeerReturnsAfterALeave(t *testing.T) {
 	nw, holder, peer, _ := fullPair(t)
-	holder.step(func() { holder.Pin(nw.now, peer.Contact()) })
+	holder.step(func() { holder.Pin(nw.now, peer.MemberRecord()) })
 	peer.leave()
 	nw.advance(6 * time.Second)
 
-	peer.disk.Reserve = nil
+	peer.disk.AddressCache = nil
 	peer.start()
 	nw.waitFor(5*time.Second, func() string {
 		if e := holder.view.Get(peer.ID()); !running(e) {

@@ -72,7 +72,7 @@ func TestFalseHintsAboutAllPeersAreHarmless(t *testing.T) {
 	sendLies(nw, time.Minute, liar, honest, func(to *testNode) Message {
 		var hints []Hint
 		for _, e := range to.view.Entries() {
-			hints = append(hints, Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: view.LadderLength, Stalled: stalled})
+			hints = append(hints, Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: view.HashChainLength, Stalled: stalled})
 		}
 		stalled = !stalled
 		return HintRequest{Hints: hints}
@@ -111,8 +111,8 @@ func TestFalseRefutationsDoNotKeepDeadPeerAlive(t *testing.T) {
 	for notYetDead() != "" {
 		sendLies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
 			return PushRequest{
-				Reached: true, Contacts: []*view.Contact{lastKnown.Contact},
-				Beats: []IndexedBeat{{Contact: uint16(lastKnown.Sequence), Beat: view.Beat{Sequence: lastKnown.BeatSequence, Link: lastKnown.Beat(nw.now).Link}}},
+				Reached: true, MemberRecords: []*view.MemberRecord{lastKnown.MemberRecord},
+				Heartbeats: []IndexedHeartbeat{{RecordSequence: uint16(lastKnown.Sequence), Heartbeat: view.Heartbeat{Sequence: lastKnown.HeartbeatSequence, Link: lastKnown.Heartbeat(nw.now).Link}}},
 			}
 		})
 		if nw.now.Sub(died) > 2*threshold {
@@ -139,10 +139,10 @@ func TestFalseHeartbeatAgesAreHarmless(t *testing.T) {
 		forge := func(*testNode) Message {
 			var req PushRequest
 			for _, e := range liar.view.Entries() {
-				b := e.Beat(nw.now)
+				b := e.Heartbeat(nw.now)
 				b.Age = age
-				req.Beats = append(req.Beats, IndexedBeat{Index: len(req.Contacts), Contact: uint16(e.Sequence), Beat: b})
-				req.Contacts = append(req.Contacts, e.Contact)
+				req.Heartbeats = append(req.Heartbeats, IndexedHeartbeat{Index: len(req.MemberRecords), RecordSequence: uint16(e.Sequence), Heartbeat: b})
+				req.MemberRecords = append(req.MemberRecords, e.MemberRecord)
 			}
 			return req
 		}
@@ -165,12 +165,12 @@ func TestReplayedHeartbeatRevivesNoPeer(t *testing.T) {
 	victim := honest[3]
 	id := victim.ID()
 	held := liar.view.Get(id)
-	old := IndexedBeat{Contact: uint16(held.Sequence), Beat: held.Beat(nw.now)}
+	old := IndexedHeartbeat{RecordSequence: uint16(held.Sequence), Heartbeat: held.Heartbeat(nw.now)}
 	old.Age = 0
 	victim.kill()
 	nw.advance(10 * time.Second)
 	sendLies(nw, 10*time.Second, liar, honest, func(*testNode) Message {
-		return PushRequest{Contacts: []*view.Contact{held.Contact}, Beats: []IndexedBeat{old}}
+		return PushRequest{MemberRecords: []*view.MemberRecord{held.MemberRecord}, Heartbeats: []IndexedHeartbeat{old}}
 	})
 	for _, a := range honest {
 		if a.Machine != nil && a.view.Get(id).State != view.Dead {

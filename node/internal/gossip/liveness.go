@@ -60,7 +60,7 @@ func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
 	for _, id := range live {
 		req.addHeartbeat(now, m.view.Get(id))
 	}
-	if len(req.Contacts) > 0 {
+	if len(req.MemberRecords) > 0 {
 		m.send(now, to, req)
 	}
 }
@@ -90,12 +90,12 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 
 // addHeartbeat adds a peer's latest heartbeat and its member record, if they fit.
 func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
-	if e == nil || e.State.Fallen() || e.BeatSequence == 0 || !e.Current(now) ||
-		len(r.Contacts) == MaxPushed || fillsMessage(r.Contacts) {
+	if e == nil || e.State.Fallen() || e.HeartbeatSequence == 0 || !e.Current(now) ||
+		len(r.MemberRecords) == MaxPushed || fillsMessage(r.MemberRecords) {
 		return
 	}
-	r.Beats = append(r.Beats, indexed(len(r.Contacts), e.Contact, e.Beat(now)))
-	r.Contacts = append(r.Contacts, e.Contact)
+	r.Heartbeats = append(r.Heartbeats, indexed(len(r.MemberRecords), e.MemberRecord, e.Heartbeat(now)))
+	r.MemberRecords = append(r.MemberRecords, e.MemberRecord)
 }
 
 // tick detects that the process was paused. Failures during the pause may be this node's own, and
@@ -143,7 +143,7 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 
 // sendProbe asks a peer for its latest heartbeat, with enough time to connect first.
 func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
-	m.send(now, e.ID, ProbeRequest{Contact: lowSequence(e.Contact), Beat: m.ownIndexedHeartbeat(now)})
+	m.send(now, e.ID, ProbeRequest{RecordSequence: lowSequence(e.MemberRecord), Heartbeat: m.ownIndexedHeartbeat(now)})
 	m.effects.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
 }
 
@@ -171,26 +171,26 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 	if resp.Suspected && !m.follower.id.IsZero() {
 		m.noteDoubt(now) // the next exchange brings the hints, and ends the stream that hid the missing calls
 	}
-	if resp.Contact != nil && resp.Contact.ID == c.to {
+	if resp.MemberRecord != nil && resp.MemberRecord.ID == c.to {
 		// A suspect that has restarted needs its new record to prove its heartbeat. Ignoring that would make it seem stalled.
-		if e := m.view.Get(c.to); m.detector.Suspects(c.to) && e != nil && resp.Contact.Incarnation > e.Incarnation {
+		if e := m.view.Get(c.to); m.detector.Suspects(c.to) && e != nil && resp.MemberRecord.Incarnation > e.Incarnation {
 			e.WaiveRateLimit(now)
 		}
-		m.learn(now, c.to, resp.Contact)
+		m.learn(now, c.to, resp.MemberRecord)
 	}
-	if resp.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), resp.Beat)
+	if resp.Heartbeat.Sequence > 0 {
+		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), resp.Heartbeat)
 	}
 	switch e := m.view.Get(c.to); {
 	case e == nil:
-	case repeatsTombstone(e, resp.Beat.Beat):
+	case repeatsTombstone(e, resp.Heartbeat.Heartbeat):
 		m.revive(now, e)
 	case e.State == view.Dead:
-		m.noteDeadAnswer(now, e, resp.Beat.Beat)
+		m.noteDeadAnswer(now, e, resp.Heartbeat.Heartbeat)
 	case m.detector.Suspects(c.to):
-		m.detector.Answered(now, e, c.begun, resp.Beat.Beat)
+		m.detector.Answered(now, e, c.begun, resp.Heartbeat.Heartbeat)
 	case !m.detector.Outdated(now, c.begun):
-		m.detector.Met(now, e, resp.Beat.Beat)
+		m.detector.Met(now, e, resp.Heartbeat.Heartbeat)
 	}
 }
 
@@ -200,52 +200,52 @@ func (m *Machine) receiveProbe(now time.Time, from pki.ID, req ProbeRequest) Mes
 		m.follower = follower{}
 	}
 	suspected := m.doubts(from) // before the heartbeat clears the suspicion
-	if req.Beat.Sequence > 0 {
-		switch m.applyHeartbeat(now, from, false, m.view.Get(from), req.Beat) {
+	if req.Heartbeat.Sequence > 0 {
+		switch m.applyHeartbeat(now, from, false, m.view.Get(from), req.Heartbeat) {
 		case view.Advanced, view.Revived, view.Known:
-			m.met(now, from, req.Beat.Beat)
+			m.met(now, from, req.Heartbeat.Heartbeat)
 		case view.Unheld, view.FalseLink: // forged or for another member record, so it proves nothing
 		}
 	}
-	resp := m.probeResponse(now, req.Contact)
+	resp := m.probeResponse(now, req.RecordSequence)
 	resp.Suspected = suspected
 	return resp
 }
 
 // probeResponse returns this node's heartbeat, with its member record if the caller holds a different one.
 func (m *Machine) probeResponse(now time.Time, held uint16) ProbeResponse {
-	resp := ProbeResponse{Beat: m.ownIndexedHeartbeat(now)}
+	resp := ProbeResponse{Heartbeat: m.ownIndexedHeartbeat(now)}
 	if held != lowSequence(m.ownRecord) {
-		resp.Contact = m.ownRecord
+		resp.MemberRecord = m.ownRecord
 	}
 	return resp
 }
 
 // lowSequence returns the part of a member record's sequence that a probe carries.
-func lowSequence(c *view.Contact) uint16 {
+func lowSequence(c *view.MemberRecord) uint16 {
 	return uint16(c.Sequence) //nolint:gosec // low bits are meant
 }
 
 // ownIndexedHeartbeat returns this node's latest heartbeat at index 0, or zero if it has none.
-func (m *Machine) ownIndexedHeartbeat(now time.Time) (b IndexedBeat) {
+func (m *Machine) ownIndexedHeartbeat(now time.Time) (b IndexedHeartbeat) {
 	if m.heartbeat.Sequence > 0 {
-		b = indexed(0, m.ownRecord, m.Beat(now))
+		b = indexed(0, m.ownRecord, m.Heartbeat(now))
 	}
 	return b
 }
 
 // met passes the failure detector a heartbeat that came directly from its owner.
-func (m *Machine) met(now time.Time, id pki.ID, heartbeat view.Beat) {
+func (m *Machine) met(now time.Time, id pki.ID, heartbeat view.Heartbeat) {
 	if e := m.view.Get(id); e != nil {
 		m.detector.Met(now, e, heartbeat)
 	}
 }
 
 // metIn calls met for the partner's own heartbeat in an exchange.
-func (m *Machine) metIn(now time.Time, partner pki.ID, heartbeats []IndexedBeat, held []*view.Entry) {
+func (m *Machine) metIn(now time.Time, partner pki.ID, heartbeats []IndexedHeartbeat, held []*view.Entry) {
 	for _, b := range heartbeats {
 		if b.Index < len(held) && held[b.Index] != nil && held[b.Index].ID == partner {
-			m.met(now, partner, b.Beat)
+			m.met(now, partner, b.Heartbeat)
 			return
 		}
 	}
@@ -277,10 +277,10 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, inExchan
 				m.reach.doubtReach(from) // the peer suspects this node because its calls fail
 			}
 		}
-		if e == nil || !e.Server() || e.BeatSequence == 0 || e.State.Fallen() || e.State == view.Unheard {
+		if e == nil || !e.Server() || e.HeartbeatSequence == 0 || e.State.Fallen() || e.State == view.Unheard {
 			continue
 		}
-		laterInSameChain := e.Incarnation == h.Incarnation && e.BeatSequence > h.Sequence
+		laterInSameChain := e.Incarnation == h.Incarnation && e.HeartbeatSequence > h.Sequence
 		newer := e.Incarnation > h.Incarnation || laterInSameChain
 		if newer {
 			resp.refute(now, i, len(hints), h, e)
@@ -297,17 +297,17 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, inExchan
 }
 
 // refute adds the heartbeat of e, which is newer than the hint h. It adds the member record too if the hint is about
-// an earlier incarnation. The heartbeat's index then points past the hints, into r.Contacts.
+// an earlier incarnation. The heartbeat's index then points past the hints, into r.MemberRecords.
 func (r *HintResponse) refute(now time.Time, hintIndex, hintCount int, h Hint, e *view.Entry) {
-	if len(r.Beats) >= MaxBeats {
+	if len(r.Heartbeats) >= MaxHeartbeats {
 		return
 	}
-	b := indexed(hintIndex, e.Contact, e.Beat(now))
-	if e.Incarnation != h.Incarnation && !fillsMessage(r.Contacts) && e.Current(now) {
-		b.Index = hintCount + len(r.Contacts)
-		r.Contacts = append(r.Contacts, e.Contact)
+	b := indexed(hintIndex, e.MemberRecord, e.Heartbeat(now))
+	if e.Incarnation != h.Incarnation && !fillsMessage(r.MemberRecords) && e.Current(now) {
+		b.Index = hintCount + len(r.MemberRecords)
+		r.MemberRecords = append(r.MemberRecords, e.MemberRecord)
 	}
-	r.Beats = append(r.Beats, b)
+	r.Heartbeats = append(r.Heartbeats, b)
 }
 
 // answerSilence sends this node's heartbeat to all of its active peers if their calls have stopped. Its port may be
@@ -344,8 +344,8 @@ func (m *Machine) answeredHints(now time.Time, from pki.ID, hints []Hint, inExch
 // hinted handles the response to this node's hints.
 func (m *Machine) hinted(now time.Time, c *call, req HintRequest, resp HintResponse) {
 	m.leaves.takeNotices(now, c.to, resp.LeaveNotices)
-	m.learnAll(now, c.to, resp.Contacts)
+	m.learnAll(now, c.to, resp.MemberRecords)
 	held := lists.Map(req.Hints, func(h Hint) *view.Entry { return m.view.Get(h.ID) })
-	m.applyHeartbeats(now, c.to, true, resp.Beats, held, resp.Contacts)
+	m.applyHeartbeats(now, c.to, true, resp.Heartbeats, held, resp.MemberRecords)
 	m.answeredHints(now, c.to, resp.Hints, false)
 }

@@ -27,67 +27,67 @@ import (
 
 // Protocol limits and timing. None of them is configurable.
 const (
-	MaxActive         = 16   // peers with open connections
-	MaxReserve        = 1000 // entries in the address cache
-	ReserveLife       = 30 * 24 * time.Hour
-	CallTimeout       = 2 * time.Second
-	busyTimeout       = 8 * time.Second        // for joins at startup, and all calls in an overload, where abandoned work must be repeated
-	fanOut            = 3                      // peers that a push goes to
-	pushDelay         = 50 * time.Millisecond  // how long a push waits for more updates
-	checkInterval     = time.Second            // between checks while no peer is late
-	roundSlack        = checkInterval / 5      // how far a maintenance round may move to coincide with a heartbeat
-	pushSpacing       = 200 * time.Millisecond // between pushes, so that updates are batched
-	soonDelay         = 20 * time.Millisecond  // before an early exchange
-	soonSpacing       = 200 * time.Millisecond // between early exchanges with one peer
-	lastSoonWait      = 10 * time.Second       // limit of soonSpacing for a peer whose exchanges bring nothing
-	cacheDialInterval = time.Second            // between dials of cached addresses
-	cacheDialLater    = 10 * time.Second       // the same, if all were lost more than recentlyLost ago
-	cacheDialCalm     = 30 * time.Second       // the same, in a calm view without dead peers
-	recentlyLost      = time.Hour
-	isolatedDials     = 3                     // per check, while there is no active peer
-	saveSpacing       = 5 * time.Second       // between saves of the address cache, or of the broadcasts from peers
-	fewAddresses      = 8                     // below this many saved addresses, each doubling is saved at once
-	syncSpacing       = 2 * time.Second       // between pulls of one table from one peer
-	emptySyncSpacing  = time.Minute           // the same, while neither side has changed since an empty pull
-	alarmSpacing      = time.Minute           // between alarms about invalid data from one peer
-	renewalSpacing    = 2 * time.Second       // between rotations because peers reject the certificate
-	reclaimSpacing    = 5 * time.Second       // between attempts to reclaim the identity, so that two holders do not race
-	maxPending        = 64                    // member records waiting to be pushed
-	maxHashes         = 8 * view.LadderLength // hashes that the heartbeats in one message may cost
-	unknownPeerEvery  = 10                    // one in this many responses to a full view brings an unknown member
-	minRefill         = 2                     // unknown members that a partial view with a free slot asks for, since it may reject one
-	jitter            = 0.2                   // fraction by which an interval varies in each direction
-	firstRetry        = time.Second           // after a failed call; doubles up to lastRetry
-	lastRetry         = 30 * time.Second
-	urgentSpacing     = 2 * time.Second  // between urgent joins that displace an active peer
-	soonActive        = 4                // active peers that are sought at once
-	topUpEvery        = 12 * time.Second // between later attempts to add one, ±50%
-	enoughActive      = 12               // active peers above which more are rarely sought
-	shuffleEvery      = 5 * time.Minute  // between drops of an active peer, if all slots and the view are full, ±50%
-	candidatesAtOnce  = 8                // peers to join that are drawn at once
-	candidateLife     = 30 * time.Second // how long such a draw stays valid
-	ClientServers     = 3                // server-mode peers that a client-mode member exchanges with
-	fewActive         = 2                // active peers, below which joining is urgent
-	firstDials        = 4                // concurrent joins, so that a network that starts at once is not flooded with handshakes
-	isolatedRetry     = 5 * time.Second  // longest backoff while there is no active peer
-	failuresAllowed   = 2                // in a row, before a peer counts as unreachable
-	recordLifetimes   = 3                // lifetime of a member record, in certificate lifetimes
+	MaxActive          = 16   // peers with open connections
+	MaxCachedAddresses = 1000 // entries in the address cache
+	AddressCacheLife   = 30 * 24 * time.Hour
+	CallTimeout        = 2 * time.Second
+	busyTimeout        = 8 * time.Second        // for joins at startup, and all calls in an overload, where abandoned work must be repeated
+	fanOut             = 3                      // peers that a push goes to
+	pushDelay          = 50 * time.Millisecond  // how long a push waits for more updates
+	checkInterval      = time.Second            // between checks while no peer is late
+	roundSlack         = checkInterval / 5      // how far a maintenance round may move to coincide with a heartbeat
+	pushSpacing        = 200 * time.Millisecond // between pushes, so that updates are batched
+	soonDelay          = 20 * time.Millisecond  // before an early exchange
+	soonSpacing        = 200 * time.Millisecond // between early exchanges with one peer
+	lastSoonWait       = 10 * time.Second       // limit of soonSpacing for a peer whose exchanges bring nothing
+	cacheDialInterval  = time.Second            // between dials of cached addresses
+	cacheDialLater     = 10 * time.Second       // the same, if all were lost more than recentlyLost ago
+	cacheDialCalm      = 30 * time.Second       // the same, in a calm view without dead peers
+	recentlyLost       = time.Hour
+	isolatedDials      = 3                        // per check, while there is no active peer
+	saveSpacing        = 5 * time.Second          // between saves of the address cache, or of the broadcasts from peers
+	fewAddresses       = 8                        // below this many saved addresses, each doubling is saved at once
+	syncSpacing        = 2 * time.Second          // between pulls of one table from one peer
+	emptySyncSpacing   = time.Minute              // the same, while neither side has changed since an empty pull
+	alarmSpacing       = time.Minute              // between alarms about invalid data from one peer
+	renewalSpacing     = 2 * time.Second          // between rotations because peers reject the certificate
+	reclaimSpacing     = 5 * time.Second          // between attempts to reclaim the identity, so that two holders do not race
+	maxPending         = 64                       // member records waiting to be pushed
+	maxHashes          = 8 * view.HashChainLength // hashes that the heartbeats in one message may cost
+	unknownPeerEvery   = 10                       // one in this many responses to a full view brings an unknown member
+	minRefill          = 2                        // unknown members that a partial view with a free slot asks for, since it may reject one
+	jitter             = 0.2                      // fraction by which an interval varies in each direction
+	firstRetry         = time.Second              // after a failed call; doubles up to lastRetry
+	lastRetry          = 30 * time.Second
+	urgentSpacing      = 2 * time.Second  // between urgent joins that displace an active peer
+	soonActive         = 4                // active peers that are sought at once
+	topUpEvery         = 12 * time.Second // between later attempts to add one, ±50%
+	enoughActive       = 12               // active peers above which more are rarely sought
+	shuffleEvery       = 5 * time.Minute  // between drops of an active peer, if all slots and the view are full, ±50%
+	candidatesAtOnce   = 8                // peers to join that are drawn at once
+	candidateLife      = 30 * time.Second // how long such a draw stays valid
+	ClientServers      = 3                // server-mode peers that a client-mode member exchanges with
+	fewActive          = 2                // active peers, below which joining is urgent
+	firstDials         = 4                // concurrent joins, so that a network that starts at once is not flooded with handshakes
+	isolatedRetry      = 5 * time.Second  // longest backoff while there is no active peer
+	failuresAllowed    = 2                // in a row, before a peer counts as unreachable
+	recordLifetimes    = 3                // lifetime of a member record, in certificate lifetimes
 )
 
 // Config describes the node that a [Machine] runs for.
 type Config struct {
 	Settings
-	Identity *pki.Identity
-	Genesis  pki.Genesis
-	Chain    pki.Chain
-	Release  string        // of g2g, for the member record
-	Period   time.Duration // between heartbeats
-	LeafLife time.Duration
-	Strict   bool          // use the plain staleness rule, without the corrections for few peers or mass failures
-	Rebuild  time.Duration // between rebuilds of the order and, with few peers, the groups; 0 for 30 s
-	Stacks   bool          // keep the members of a group in their order of arrival
-	Random   *rand.Rand    // for all random choices; the same seed reproduces a run
-	Secrets  io.Reader     // for tokens, hash chains and leaves; crypto/rand except in tests and simulations
+	Identity        *pki.Identity
+	Genesis         pki.Genesis
+	Chain           pki.Chain
+	Release         string        // of g2g, for the member record
+	Period          time.Duration // between heartbeats
+	CertificateLife time.Duration
+	Strict          bool          // use the plain staleness rule, without the corrections for few peers or mass failures
+	Rebuild         time.Duration // between rebuilds of the order and, with few peers, the groups; 0 for 30 s
+	Stacks          bool          // keep the members of a group in their order of arrival
+	Random          *rand.Rand    // for all random choices; the same seed reproduces a run
+	Secrets         io.Reader     // for tokens, hash chains and leaves; crypto/rand except in tests and simulations
 
 	// Terse omits query order events and all Info events except leaves, for simulations.
 	Terse bool
@@ -101,11 +101,11 @@ type Config struct {
 	// Spare recycles the memory of messages in simulations. If it is nil, they are allocated.
 	Spare *Spare
 
-	// SealSummary signs this node's data signature.
-	SealSummary func(signature.Statement) (*view.Summary, error)
+	// SignSummary signs this node's data signature.
+	SignSummary func(signature.Statement) (*view.Summary, error)
 
-	// Seal signs this node's member record. It fails if the fields do not fit.
-	Seal func(view.Contact) (*view.Contact, error)
+	// Sign signs this node's member record. It fails if the fields do not fit.
+	Sign func(view.MemberRecord) (*view.MemberRecord, error)
 }
 
 // A Machine makes a node's protocol decisions. It is not safe for concurrent use.
@@ -125,9 +125,9 @@ type Machine struct {
 
 	id         pki.ID
 	own        Own
-	ownRecord  *view.Contact
-	hashChain  *view.Ladder
-	heartbeat  view.Beat
+	ownRecord  *view.MemberRecord
+	hashChain  *view.HashChain
+	heartbeat  view.Heartbeat
 	published  time.Time // when the heartbeat was produced
 	ownSummary PublishedSignature
 	dataHash   uint64 // 0 if unknown
@@ -148,7 +148,7 @@ type Machine struct {
 	walk       walk
 	serverWalk serverWalk
 
-	formerServers []*view.Contact // of a client that has restarted in place, until it has joined them
+	formerServers []*view.MemberRecord // of a client that has restarted in place, until it has joined them
 
 	outbox  outbox
 	early   earlyExchanges
@@ -164,18 +164,18 @@ type Machine struct {
 	dialRound  time.Time // the last maintenance round that could open connections
 	pace       pace
 
-	pins        []pin     // least recently used first
-	crowded     time.Time // when this view or a partner's was last full
-	services    *services
-	distances   *latency.Tracker
-	unreachable bool // some peer in the view may be unreachable
-	renewal     renewal
-	reclaim     reclaim
-	seeds       seeds
-	search      nameSearch
-	trust       *pki.Trust
-	effects     Effects
-	aliveSet    aliveSet
+	pins          []pin     // least recently used first
+	crowded       time.Time // when this view or a partner's was last full
+	seedAddresses *seedAddresses
+	latencies     *latency.Tracker
+	unreachable   bool // some peer in the view may be unreachable
+	renewal       renewal
+	reclaim       reclaim
+	seeds         seeds
+	search        nameSearch
+	trust         *pki.Trust
+	effects       Effects
+	aliveSet      aliveSet
 
 	nextExchange, nextCheck, nextPrune, nextRound time.Time
 }
@@ -195,18 +195,18 @@ type call struct {
 func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	spare := cmp.Or(cfg.Spare, &Spare{})
 	m := &Machine{
-		cfg:        cfg,
-		id:         cfg.Identity.ID(),
-		own:        saved.Own,
-		view:       view.New(cfg.Identity.ID()),
-		peerStates: peerTable[peerState]{},
-		calls:      map[uint64]*call{},
-		cache:      newAddressCache(saved.Reserve, now),
-		services:   newServices(cfg.Services, saved.Services, now),
-		spare:      spare,
-		scratch:    &spare.work,
-		aliveSet:   aliveSet{at: now},
-		pace:       pace{wokenAt: now},
+		cfg:           cfg,
+		id:            cfg.Identity.ID(),
+		own:           saved.Own,
+		view:          view.New(cfg.Identity.ID()),
+		peerStates:    peerTable[peerState]{},
+		calls:         map[uint64]*call{},
+		cache:         newAddressCache(saved.AddressCache, now),
+		seedAddresses: newSeedAddresses(cfg.Seeds, saved.AddedSeeds, now),
+		spare:         spare,
+		scratch:       &spare.work,
+		aliveSet:      aliveSet{at: now},
+		pace:          pace{wokenAt: now},
 	}
 
 	m.detector = liveness.New(liveness.Config{
@@ -214,7 +214,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	}, now)
 	m.detector.Recipients = m.successorFirst
 
-	revocationRecords := records.NewRevocationTable(cfg.Identity.Key(), saved.Rulings)
+	revocationRecords := records.NewRevocationTable(cfg.Identity.Key(), saved.Revocations)
 	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)
 	m.records = newSignedRecords(newPart[recordsHost](m, partHost{m}), revocationRecords, m.absent, now, saved)
 	m.leaves = newRecentLeaves(newPart[leavesHost](m, partHost{m}))
@@ -222,9 +222,9 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
 	m.startWalk()
-	m.distances = latency.NewTracker(latency.TrackerConfig{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
+	m.latencies = latency.NewTracker(latency.TrackerConfig{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.latencies}, now)
 	m.seeds.add(saved.Seeds)
-	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
+	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.latencies, now)
 	m.reach.inherit(now, saved.Reach)
 	if saved.Reach != nil && m.mode() == pki.Client {
 		m.formerServers = saved.Reach.Servers
@@ -241,7 +241,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	if err := m.newIncarnation(now); err != nil {
 		return nil, err
 	}
-	m.records.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
+	m.records.takeCertRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
 
 	m.nextCheck = now
 	m.nextPrune = now
@@ -264,8 +264,8 @@ func newPart[H host](m *Machine, h H) part[H] {
 // ID returns this node's ID.
 func (m *Machine) ID() pki.ID { return m.id }
 
-// Contact returns this node's current member record.
-func (m *Machine) Contact() *view.Contact { return m.ownRecord }
+// MemberRecord returns this node's current member record.
+func (m *Machine) MemberRecord() *view.MemberRecord { return m.ownRecord }
 
 // Epoch returns the epoch of the current certificate.
 func (m *Machine) Epoch() uint64 { return m.own.Epoch }
@@ -279,7 +279,7 @@ func (m *Machine) mode() pki.Mode { return m.cfg.Chain.Mode() }
 func (m *Machine) Deadline() time.Time {
 	next := m.nextCheck
 	if !m.left {
-		next = earliest(next, m.distances.NextRound())
+		next = earliest(next, m.latencies.NextRound())
 	}
 	timers := [...]time.Time{
 		m.nextExchange, m.outbox.next, m.leaves.nextPush, m.early.next, m.detector.Deadline(),
@@ -315,8 +315,8 @@ func (m *Machine) Advance(now time.Time) {
 		m.check(now)
 	}
 	m.detector.Advance(now)
-	if !now.Before(m.distances.NextRound()) {
-		if change := m.distances.Round(now); change != "" {
+	if !now.Before(m.latencies.NextRound()) {
+		if change := m.latencies.Round(now); change != "" {
 			m.emit(KindRegrouped, Info, pki.ID{}, "%s", change)
 		}
 	}

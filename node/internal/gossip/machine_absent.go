@@ -12,7 +12,7 @@ import (
 // This file connects the absent members to the machine.
 
 // orderChanged has the driver read the query order again.
-func (h partHost) orderChanged() { h.distances.ContactsChanged() }
+func (h partHost) orderChanged() { h.latencies.RecordsChanged() }
 
 // Refused records a call from a node that has lost its membership. It stays listed for a while
 // longer, and can be reinstated.

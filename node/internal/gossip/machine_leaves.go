@@ -13,7 +13,7 @@ import (
 // learnLeave handles the member record of a server's leave that is newer than what a partial view holds. The leave is
 // passed on in any case, but only that of a listed peer enters the view. The others would displace its dead peers, and
 // fill the address cache and the record of admissions.
-func (m *Machine) learnLeave(now time.Time, from pki.ID, c *view.Contact) view.Verdict {
+func (m *Machine) learnLeave(now time.Time, from pki.ID, c *view.MemberRecord) view.Verdict {
 	m.leaves.takeRecord(now, from, c)
 	if m.view.Get(c.ID) == nil {
 		return view.Old
@@ -52,10 +52,10 @@ func (m *Machine) addSuspectsLeaves(now time.Time, hints []Hint, resp *HintRespo
 	suspected := func(n view.LeaveNotice) bool {
 		return slices.ContainsFunc(hints, func(h Hint) bool { return h.ID.Prefix() == n.Prefix })
 	}
-	m.leaves.addMissed(now, &resp.Contacts, &resp.LeaveNotices, suspected)
+	m.leaves.addMissed(now, &resp.MemberRecords, &resp.LeaveNotices, suspected)
 }
 
-// leaveProof returns Contact.LeaveProof for this node's next member record. A client's leave does not spread, so it
+// leaveProof returns MemberRecord.LeaveProof for this node's next member record. A client's leave does not spread, so it
 // needs none.
 func (m *Machine) leaveProof() view.Link {
 	// Peers that hold a record without the hash could not verify a notice. Such a record had no space for it.

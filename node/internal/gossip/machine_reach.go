@@ -53,7 +53,7 @@ func (m *Machine) reroute(now time.Time, e *view.Entry, before []view.Relay) {
 	}
 	m.peerState(e.ID).allowDial()
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
-	m.distances.ContactsChanged()
+	m.latencies.RecordsChanged()
 	if e.Unreachable && len(e.Relays) > 0 && liveness.Monitored(e) && !m.left {
 		m.sendProbe(now, e)
 	}
@@ -67,7 +67,7 @@ func (m *Machine) pinRelays(now time.Time) {
 }
 
 // EdgeAttached records that a member has taken this node as its relay.
-func (m *Machine) EdgeAttached(now time.Time, edge *view.Contact) {
+func (m *Machine) EdgeAttached(now time.Time, edge *view.MemberRecord) {
 	pin := m.reach.addEdge(edge)
 	m.learn(now, edge.ID, edge)
 	if pin && !m.Whole(now) {
@@ -101,7 +101,7 @@ func (m *Machine) RelayName(address string) string { return m.reach.relayName(ad
 
 // WantedRelays returns the relays to which the driver should keep a stream open. Effects.Relays
 // reports a change.
-func (m *Machine) WantedRelays() []*view.Contact { return m.reach.wantedRelays() }
+func (m *Machine) WantedRelays() []*view.MemberRecord { return m.reach.wantedRelays() }
 
 // RelayUp records that a relay has accepted this node, or that the state of its stream has changed.
 func (m *Machine) RelayUp(now time.Time, id pki.ID, state RelayState) {

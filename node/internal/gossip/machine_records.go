@@ -34,9 +34,9 @@ func (h partHost) postponesCall(now time.Time, id pki.ID) bool {
 	return h.busy(now) && !h.peerState(id).warm
 }
 
-// enforceRulings evicts the peers whose chains are no longer valid. It removes reinstated peers
+// enforceRevocations evicts the peers whose chains are no longer valid. It removes reinstated peers
 // from the view, and their next call adds them again.
-func (m *Machine) enforceRulings(now time.Time) {
+func (m *Machine) enforceRevocations(now time.Time) {
 	var reinstated []*view.Entry
 	for _, e := range slices.Clone(m.view.Entries()) { // evicting hundreds drops some entries
 		switch err := m.records.checkChain(now, e.Chain); {
@@ -70,8 +70,8 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 // accepts that broadcast again after a restart. Call it only after [Machine.Leave].
 func (m *Machine) PostponeBroadcast(id records.BroadcastID) { m.records.postponeBroadcast(id) }
 
-// NoteContact records a request or response from a peer.
-func (m *Machine) NoteContact(now time.Time) { m.records.noteContact(now) }
+// NoteHeard records a request or response from a peer.
+func (m *Machine) NoteHeard(now time.Time) { m.records.noteHeard(now) }
 
 // CaughtUp reports whether the node has fetched the access records that it may have missed, from
 // enough of the peers that are running.
@@ -100,7 +100,7 @@ func (m *Machine) ShowRecords(now time.Time, peers []pki.ID) {
 			continue
 		}
 		// The peer's view is empty after its restart, and it ignores the hashes of a member that it does not list.
-		m.send(now, id, PushRequest{Contacts: []*view.Contact{m.ownRecord}})
+		m.send(now, id, PushRequest{MemberRecords: []*view.MemberRecord{m.ownRecord}})
 		m.exchange(now, id)
 	}
 }
@@ -160,22 +160,22 @@ func (m *Machine) Facts(now time.Time, reported []records.Admission) access.Fact
 }
 
 // Plan returns the revocation records that a request needs. Nothing changes until they are signed
-// and passed to [Machine.Rule].
-func (m *Machine) Plan(now time.Time, req RuleRequest, reported []records.Admission) (access.Plan, error) {
+// and passed to [Machine.ApplyRevocation].
+func (m *Machine) Plan(now time.Time, req RevocationRequest, reported []records.Admission) (access.Plan, error) {
 	return m.records.plan(now, req, reported)
 }
 
-// Rule applies and distributes revocation records that the founder key or this node has signed. It
+// ApplyRevocation applies and distributes revocation records that the founder key or this node has signed. It
 // applies all of them or none, and displaces no record that is in force.
-func (m *Machine) Rule(now time.Time, signed ...pki.Envelope) error {
-	return m.records.rule(now, signed...)
+func (m *Machine) ApplyRevocation(now time.Time, signed ...pki.Envelope) error {
+	return m.records.applyRevocation(now, signed...)
 }
 
 // RemovalsHash identifies the node's revocation records and grants. It is never 0.
 func (m *Machine) RemovalsHash() uint64 { return m.records.removalsHash() }
 
 // Stored returns the node's current records with the signers and subjects of the given ones.
-func (m *Machine) Stored(revocations []pki.Ruling, grants []pki.Grant) Records {
+func (m *Machine) Stored(revocations []pki.Revocation, grants []pki.Grant) Records {
 	return m.records.stored(revocations, grants)
 }
 

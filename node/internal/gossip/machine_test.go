@@ -59,7 +59,7 @@ func TestUselessNominationsAreNotPulledRepeatedly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.disk.Nominations = append(a.disk.Nominations, records.SignedNomination{Nomination: n, Sealed: testutil.Must(n.Seal(unknownNominator))})
+		a.disk.Nominations = append(a.disk.Nominations, records.SignedNomination{Nomination: n, Envelope: testutil.Must(n.Sign(unknownNominator))})
 	}
 	a.kill()
 	a.start() // loads the nominations from its disk
@@ -87,18 +87,18 @@ func TestFloodOfMemberRecordsDisplacesNoLiveAddress(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	// b invents more members than the cache holds.
 	for i := range 2500 {
-		a.step(func() { a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.fakeMember(i)}}) })
+		a.step(func() { a.Receive(nw.now, b.ID(), PushRequest{MemberRecords: []*view.MemberRecord{b.fakeMember(i)}}) })
 		if i%100 == 0 {
 			nw.advance(8 * time.Second)
 		}
 	}
-	if len(a.cache.entries) != MaxReserve {
-		t.Fatalf("the flood did not fill the address cache: got %d entries, want %d", len(a.cache.entries), MaxReserve)
+	if len(a.cache.entries) != MaxCachedAddresses {
+		t.Fatalf("the flood did not fill the address cache: got %d entries, want %d", len(a.cache.entries), MaxCachedAddresses)
 	}
 
 	// A real member joins after the cache has filled up.
 	late := nw.addNode("late", nw.firstNode(), pki.Server)
-	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.MemberRecord{a.MemberRecord()}) })
 	nw.advance(5 * time.Second)
 	for _, x := range []*testNode{b, late} {
 		if !a.cache.has(x.ID()) {
@@ -133,8 +133,8 @@ func TestMinEpochOutlivesDroppedPeer(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	first, second := b.fakeMember(1), b.fakeMember(2)
 	first.MinEpoch, second.MinEpoch = 5, 7
-	pushChangesTrust := func(c *view.Contact) bool {
-		a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{c}})
+	pushChangesTrust := func(c *view.MemberRecord) bool {
+		a.Receive(nw.now, b.ID(), PushRequest{MemberRecords: []*view.MemberRecord{c}})
 		return a.Effects().Trust
 	}
 	if !pushChangesTrust(first) || a.Trust().MinEpoch[first.ID] != 5 {
@@ -157,12 +157,12 @@ func TestExpiredMemberRecordIsNotPassedOn(t *testing.T) {
 	c := b.fakeMember(1)
 	c.NotAfter = nw.now.Add(2 * time.Second).Unix()
 	e := a.putMember(c, view.Alive)
-	e.BeatSequence = 1
+	e.HeartbeatSequence = 1
 	nw.advance(5 * time.Second) // the record expires
 	// Two new members join through a.
 	for _, from := range []*testNode{a, b} {
 		late := nw.addNode("late of "+from.name, nw.firstNode(), pki.Server)
-		late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+		late.step(func() { late.Introduce(nw.now, a.ID(), []*view.MemberRecord{a.MemberRecord()}) })
 	}
 	a.queue(nw.now, c.ID) // schedules a push of the expired record
 	nw.advance(10 * time.Second)
@@ -178,7 +178,7 @@ func TestExhaustedHashChainStartsNewIncarnation(t *testing.T) {
 		a.events = nil
 	}
 	first := nw.nodes[0].own.Incarnation // the same for all nodes, which started together
-	nw.advance((view.LadderLength + 60) * time.Second)
+	nw.advance((view.HashChainLength + 60) * time.Second)
 	for _, a := range nw.nodes {
 		// The new hash chain has been in use for about 60 heartbeats.
 		if a.own.Incarnation == first || a.heartbeat.Sequence > 100 || len(a.events) > 0 {
@@ -199,10 +199,10 @@ func TestHeartbeatsStopWithoutRandomnessForHashChain(t *testing.T) {
 	source := a.cfg.Secrets
 	first := a.own.Incarnation
 	a.cfg.Secrets = failingReader{}
-	nw.advance((view.LadderLength + 5) * time.Second) // uses up the hash chain
-	if a.own.Incarnation != first || a.heartbeat.Sequence != view.LadderLength || a.disk.Own.Incarnation != first {
+	nw.advance((view.HashChainLength + 5) * time.Second) // uses up the hash chain
+	if a.own.Incarnation != first || a.heartbeat.Sequence != view.HashChainLength || a.disk.Own.Incarnation != first {
 		t.Fatalf("got incarnation %d, heartbeat %d and the saved counters %+v, want incarnation %d and heartbeat %d",
-			a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own, first, view.LadderLength)
+			a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own, first, view.HashChainLength)
 	}
 	a.cfg.Secrets = source
 	nw.advance(5 * time.Second)
@@ -232,10 +232,10 @@ func TestStaleHeartbeatRevivesNoPeer(t *testing.T) {
 		a.view.Convict(nw.now, last.ID, "silent") // marks c as dead
 		a.step(func() {
 			a.Receive(nw.now, b.ID(), PushRequest{
-				Contacts: []*view.Contact{last.Contact},
-				Beats: []IndexedBeat{{
-					Contact: uint16(last.Sequence),
-					Beat:    view.Beat{Sequence: last.BeatSequence, Link: last.Beat(nw.now).Link, Age: age},
+				MemberRecords: []*view.MemberRecord{last.MemberRecord},
+				Heartbeats: []IndexedHeartbeat{{
+					RecordSequence: uint16(last.Sequence),
+					Heartbeat:      view.Heartbeat{Sequence: last.HeartbeatSequence, Link: last.Heartbeat(nw.now).Link, Age: age},
 				}},
 			})
 		})
@@ -258,7 +258,7 @@ func TestDuplicateAndUnknownCallResultsAreIgnored(t *testing.T) {
 	a.Fail(a.nw.now, send.Call, Unanswered)
 	a.Reply(a.nw.now, send.Call, ExchangeResponse{})
 	a.Reply(a.nw.now, 1<<60, ExchangeResponse{}) // no call has this number
-	if e := a.Effects(); a.peerState(b.ID()).failures != 1 || len(e.Sends)+len(e.Notices) > 0 {
+	if e := a.Effects(); a.peerState(b.ID()).failures != 1 || len(e.Sends)+len(e.Events) > 0 {
 		t.Errorf("got %d failures and the effects %+v, want 1 and no sends or events", a.peerState(b.ID()).failures, e)
 	}
 }
@@ -276,7 +276,7 @@ func TestNodeSendsNothingAfterLeave(t *testing.T) {
 	// On a running node, a new member record, a hint and a failed call would each cause calls.
 	for i := range 50 {
 		a.step(func() {
-			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.fakeMember(i)}})
+			a.Receive(nw.now, b.ID(), PushRequest{MemberRecords: []*view.MemberRecord{b.fakeMember(i)}})
 			a.Receive(nw.now, b.ID(), HintRequest{Hints: []Hint{liveness.HintOf(a.view.Get(c.ID()), i%2 > 0)}})
 			a.Fail(nw.now, lastCall, Unanswered)
 		})
@@ -293,7 +293,7 @@ func TestDeclinedJoinIsRetriedAfterBackoff(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	a.deactivate(b.ID())
 	a.join(nw.now, b.ID())
-	a.Reply(nw.now, a.lastCall, JoinResponse{Contact: b.Contact()}) // Active is false, so b declines
+	a.Reply(nw.now, a.lastCall, JoinResponse{MemberRecord: b.MemberRecord()}) // Active is false, so b declines
 	a.exchange(nw.now, b.ID())
 	a.Reply(nw.now, a.lastCall, ExchangeResponse{})
 	a.Effects()
@@ -310,12 +310,12 @@ func TestMemberRecordCarriesCertificateExpiry(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	nw.advance(5 * time.Second)
 	a.step(func() { testutil.Must(a.Rotate(nw.now)) })
-	ends := nw.now.Add(24 * time.Hour).Unix() // the LeafLife of a test node
+	ends := nw.now.Add(24 * time.Hour).Unix() // the CertificateLife of a test node
 	nw.advance(5 * time.Second)
 	a.step(func() { a.Leave(nw.now) }) // a new member record with the same certificate
 	nw.advance(5 * time.Second)
-	if got := b.view.Get(a.ID()); !got.Left || got.LeafEnds != ends {
-		t.Errorf("the peer has the expiry %d and left %t, want %d and true", got.LeafEnds, got.Left, ends)
+	if got := b.view.Get(a.ID()); !got.Left || got.CertificateEnds != ends {
+		t.Errorf("the peer has the expiry %d and left %t, want %d and true", got.CertificateEnds, got.Left, ends)
 	}
 }
 
@@ -324,7 +324,7 @@ func TestMemberRecordCarriesCertificateExpiry(t *testing.T) {
 func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	epoch := a.Epoch()
-	reject := func() { a.step(func() { a.LeafRefused(nw.now) }) }
+	reject := func() { a.step(func() { a.CertificateRefused(nw.now) }) }
 	reject()
 	if a.Epoch() != epoch {
 		t.Fatalf("a rejection while peers accept calls: got epoch %d, want %d", a.Epoch(), epoch)
@@ -359,23 +359,23 @@ func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 // is ignored, but one in the next message is accepted.
 func TestHashBudgetIsPerMessage(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	const maxForged = maxHashes / view.LadderLength // each costs a whole hash chain to verify
-	var contacts []*view.Contact
-	var forged []IndexedBeat
+	const maxForged = maxHashes / view.HashChainLength // each costs a whole hash chain to verify
+	var memberRecords []*view.MemberRecord
+	var forged []IndexedHeartbeat
 	for i := range maxForged {
 		c := a.fakeMember(i)
 		b.putMember(c, view.Alive)
-		contacts = append(contacts, c)
-		forged = append(forged, IndexedBeat{Index: i, Contact: uint16(c.Sequence), Beat: view.Beat{Sequence: view.LadderLength}})
+		memberRecords = append(memberRecords, c)
+		forged = append(forged, IndexedHeartbeat{Index: i, RecordSequence: uint16(c.Sequence), Heartbeat: view.Heartbeat{Sequence: view.HashChainLength}})
 	}
 	// acceptedAfter pushes the forged heartbeats to b, followed by a new, valid one of a. It reports whether b has
 	// accepted the valid one.
-	acceptedAfter := func(forged []IndexedBeat) (accepted bool) {
+	acceptedAfter := func(forged []IndexedHeartbeat) (accepted bool) {
 		a.timerHeartbeat(nw.now)
-		own := IndexedBeat{Index: len(forged), Contact: uint16(a.Contact().Sequence), Beat: a.Beat(nw.now)}
-		req := PushRequest{Contacts: append(slices.Clone(contacts[:len(forged)]), a.Contact()), Beats: append(slices.Clone(forged), own)}
+		own := IndexedHeartbeat{Index: len(forged), RecordSequence: uint16(a.MemberRecord().Sequence), Heartbeat: a.Heartbeat(nw.now)}
+		req := PushRequest{MemberRecords: append(slices.Clone(memberRecords[:len(forged)]), a.MemberRecord()), Heartbeats: append(slices.Clone(forged), own)}
 		b.step(func() { b.Receive(nw.now, a.ID(), req) })
-		return b.view.Get(a.ID()).BeatSequence == own.Sequence
+		return b.view.Get(a.ID()).HeartbeatSequence == own.Sequence
 	}
 	if !acceptedAfter(forged[:maxForged-1]) {
 		t.Errorf("a valid heartbeat after %d forged ones was ignored", maxForged-1)
@@ -394,14 +394,14 @@ func TestFirstAddressesAreSavedAtOnce(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := range 2 * fewAddresses {
 		c := a.fakeMember(i)
-		b.step(func() { b.Receive(nw.now, a.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
-		known, saved := len(b.cache.entries), len(b.disk.Reserve)
+		b.step(func() { b.Receive(nw.now, a.ID(), PushRequest{MemberRecords: []*view.MemberRecord{c}}) })
+		known, saved := len(b.cache.entries), len(b.disk.AddressCache)
 		if few := known < 2*fewAddresses; few && 2*saved <= known {
 			t.Errorf("%d of %d addresses are on disk, want more than half", saved, known)
 		}
 	}
 	nw.advance(2 * saveSpacing)
-	if known, saved := len(b.cache.entries), len(b.disk.Reserve); saved != known {
+	if known, saved := len(b.cache.entries), len(b.disk.AddressCache); saved != known {
 		t.Errorf("%d of %d addresses are on disk after %s, want all", saved, known, 2*saveSpacing)
 	}
 }

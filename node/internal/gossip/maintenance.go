@@ -48,7 +48,7 @@ func (m *Machine) maintain(now time.Time) {
 			m.dialCache(now)
 			m.dialNewcomers(now)
 			m.probeOldPeer(now)
-			m.dialServices(now)
+			m.dialSeedAddresses(now)
 			m.keepDirectPeers(now)
 			m.spreadClient(now)
 			m.measure(now)
@@ -82,7 +82,7 @@ func (m *Machine) maintain(now time.Time) {
 // saveCache has the address cache saved at the end of this turn.
 func (m *Machine) saveCache(now time.Time) {
 	m.cache.nextSave = now.Add(saveSpacing)
-	m.effects.Save.ReserveChanged = true
+	m.effects.Save.AddressCacheChanged = true
 }
 
 // reportForgotten emits an event for each dead peer that is no longer listed, so that an alert on
@@ -91,7 +91,7 @@ func (m *Machine) reportForgotten(now time.Time) {
 	for _, e := range m.view.Lost() {
 		m.emit(KindForgotten, Warning, e.ID, "no longer tracked after being dead for %s",
 			now.Sub(e.Since).Round(time.Second))
-		m.effects.Notices[len(m.effects.Notices)-1].Name = e.Name
+		m.effects.Events[len(m.effects.Events)-1].Name = e.Name
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 // learnAll handles member records from a peer, and returns how many were newer.
-func (m *Machine) learnAll(now time.Time, from pki.ID, contacts []*view.Contact) (newer int) {
-	for _, c := range contacts {
+func (m *Machine) learnAll(now time.Time, from pki.ID, memberRecords []*view.MemberRecord) (newer int) {
+	for _, c := range memberRecords {
 		if m.learn(now, from, c) == view.Newer {
 			newer++
 		}
@@ -21,7 +21,7 @@ func (m *Machine) learnAll(now time.Time, from pki.ID, contacts []*view.Contact)
 
 // learn stores a member record if it is newer, and returns how it compares with the view. A client's record counts
 // only if that client sent it.
-func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdict {
+func (m *Machine) learn(now time.Time, from pki.ID, c *view.MemberRecord) view.Verdict {
 	if c.Mode == pki.Client && c.ID != from && c.ID != m.ID() {
 		return view.Old
 	}
@@ -29,7 +29,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 		return view.Old // the sender does not know of the eviction
 	}
 
-	m.records.takeRevocations(now, from, c) // even if the view is full, or the owner's release is too old
+	m.records.takeCertRevocations(now, from, c) // even if the view is full, or the owner's release is too old
 	if !m.screenRelease(now, c, c.ID == from) {
 		return view.Old
 	}
@@ -51,7 +51,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 			m.queue(now, c.ID)
 		}
 	case view.Conflict:
-		m.alarmDuplicate(now, m.view.Get(c.ID).Contact, c)
+		m.alarmDuplicate(now, m.view.Get(c.ID).MemberRecord, c)
 		m.resolveConflict(now, c)
 	case view.Own:
 		m.learnOwn(now, from, c)
@@ -70,16 +70,16 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 // resolveConflict keeps one of two member records with the same sequence, and sends the other to
 // its owner, because digests would not reveal the conflict. A replacement has the effects of a
 // newer record.
-func (m *Machine) resolveConflict(now time.Time, c *view.Contact) {
-	before := m.view.Get(c.ID).Contact
+func (m *Machine) resolveConflict(now time.Time, c *view.MemberRecord) {
+	before := m.view.Get(c.ID).MemberRecord
 	m.view.Settle(now, c)
-	kept := m.view.Get(c.ID).Contact == before
+	kept := m.view.Get(c.ID).MemberRecord == before
 	if kept {
-		m.send(now, c.ID, PushRequest{Contacts: []*view.Contact{c}})
+		m.send(now, c.ID, PushRequest{MemberRecords: []*view.MemberRecord{c}})
 		return
 	}
-	m.send(now, c.ID, PushRequest{Contacts: []*view.Contact{before}})
-	m.distances.ContactsChanged()
+	m.send(now, c.ID, PushRequest{MemberRecords: []*view.MemberRecord{before}})
+	m.latencies.RecordsChanged()
 	if c.Left || c.Mode != before.Mode {
 		m.deactivate(c.ID)
 	}
@@ -88,7 +88,7 @@ func (m *Machine) resolveConflict(now time.Time, c *view.Contact) {
 }
 
 // enforceMinEpoch revokes the certificates of c's owner if c raises its minimum epoch.
-func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
+func (m *Machine) enforceMinEpoch(now time.Time, c *view.MemberRecord) {
 	if c.MinEpoch > m.trust.MinEpoch[c.ID] {
 		m.effects.Trust = true
 		m.saveCache(now) // the revocation must survive a crash
@@ -97,7 +97,7 @@ func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
 }
 
 // storeRecord puts a newer member record into the view.
-func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
+func (m *Machine) storeRecord(now time.Time, c *view.MemberRecord) *view.Entry {
 	// Put changes this entry in place, so every comparison with the old record comes first.
 	before := m.view.Get(c.ID)
 	if c.Mode == pki.Server && !isRenewal(before, c) {
@@ -114,8 +114,8 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 
 	hadLeft := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)
-	if before == nil || moved || listedDetailsDiffer(before.Contact, c) {
-		m.distances.ContactsChanged() // the order has the same peers, but their details differ
+	if before == nil || moved || listedDetailsDiffer(before.MemberRecord, c) {
+		m.latencies.RecordsChanged() // the order has the same peers, but their details differ
 	}
 	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.records.grants.Set().IsEmpty() {
 		m.effects.Roles = true // its streams may depend on the roles of its previous token
@@ -123,7 +123,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 
 	modeChanged := before != nil && before.Mode != c.Mode
 	if before != nil && !slices.Equal(before.Tags, c.Tags) {
-		m.distances.ContactsChanged()
+		m.latencies.RecordsChanged()
 		if !before.IsProvisional() {
 			// Deferred, so that the event has the name and roles from the new record.
 			defer m.emit(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
@@ -169,13 +169,13 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 }
 
 // listedDetailsDiffer reports whether a member has restarted, or has changed its name or its services.
-func listedDetailsDiffer(before, c *view.Contact) bool {
+func listedDetailsDiffer(before, c *view.MemberRecord) bool {
 	sameServices := slices.Equal(before.Serves, c.Serves) && slices.Equal(before.Offers, c.Offers)
 	return !sameServices || before.Run() != c.Run() || before.Name != c.Name
 }
 
 // cacheAddresses puts the addresses in a server's member record into the address cache.
-func (m *Machine) cacheAddresses(now time.Time, c *view.Contact) {
+func (m *Machine) cacheAddresses(now time.Time, c *view.MemberRecord) {
 	firstSeen := !m.cache.has(c.ID)
 	m.cache.keep(now, c)
 	if firstSeen && m.cache.needsEarlySave() {

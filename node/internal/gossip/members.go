@@ -31,7 +31,7 @@ func (m *Machine) Addresses(id pki.ID) []string {
 	if e := m.view.Get(id); e != nil {
 		return e.Paths()
 	}
-	for _, next := range [...]*view.Contact{m.walk.next, m.serverWalk.next} {
+	for _, next := range [...]*view.MemberRecord{m.walk.next, m.serverWalk.next} {
 		if next != nil && next.ID == id {
 			return next.Addresses
 		}
@@ -43,10 +43,10 @@ func (m *Machine) Addresses(id pki.ID) []string {
 }
 
 // Find returns the member record of the peer that a token's pin identifies.
-func (m *Machine) Find(pin pki.Pin) (*view.Contact, bool) {
+func (m *Machine) Find(pin pki.Pin) (*view.MemberRecord, bool) {
 	for _, e := range m.view.Entries() {
 		if e.ID.Pin() == pin && e.State != view.Evicted {
-			return e.Contact, true
+			return e.MemberRecord, true
 		}
 	}
 	return nil, false
@@ -74,14 +74,14 @@ func (m *Machine) Hosts() map[netip.Addr]struct{} {
 // Untranslated reports whether a connection with a member runs between addresses that the two advertise, and neither
 // needs a relay. No NAT or proxy is then on its path.
 func (m *Machine) Untranslated(id pki.ID, local, remote netip.Addr) bool {
-	isAt := func(c *view.Contact, host netip.Addr) bool {
+	isAt := func(c *view.MemberRecord, host netip.Addr) bool {
 		return len(c.Relays) == 0 && slices.ContainsFunc(c.Addresses, func(address string) bool {
 			ip, ok := ipOf(address)
 			return ok && ip == host
 		})
 	}
 	e := m.view.Get(id)
-	return e != nil && isAt(e.Contact, remote) && isAt(m.ownRecord, local)
+	return e != nil && isAt(e.MemberRecord, remote) && isAt(m.ownRecord, local)
 }
 
 // rebuildTrust replaces the data for verifying certificates. A member's minimum epoch is the highest of those in the
@@ -94,7 +94,7 @@ func (m *Machine) rebuildTrust() {
 		}
 	}
 	m.records.revoked.Raise(epochs)
-	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Rulings: m.records.rulings.Set()}
+	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Revocations: m.records.revocations.Set()}
 	m.effects.Trust = true
 }
 

@@ -16,7 +16,7 @@ func TestFirstNodeToStartRetriesSoon(t *testing.T) {
 		a.step(func() { a.saveCache(nw.now) })
 		a.kill()
 	}
-	late.disk.Reserve = nil // so that only the early node can make the connection
+	late.disk.AddressCache = nil // so that only the early node can make the connection
 	early.start()
 	nw.advance(300 * time.Millisecond) // its first dial fails
 	late.start()

@@ -10,65 +10,65 @@ import (
 
 // Limits for one message. Package wire rejects more, and the machine never sends more.
 const (
-	MaxDigest       = view.MaxDigest
-	MaxBeats        = 64                // per response, request or push
-	MaxContacts     = 64                // per response
-	MaxPushed       = 64                // per push
-	MaxContactBytes = 48 << 10          // total size of the signed member records; leaves space for the other fields
-	MaxIntroduced   = 8                 // other peers in the response to a join
-	MaxHints        = liveness.MaxHints // per message
-	MaxLeaveNotices = 128               // per message
-	MaxFullLeaves   = 2 * time.Minute   // see PushRequest.FullLeaves
+	MaxDigest            = view.MaxDigest
+	MaxHeartbeats        = 64                // per response, request or push
+	MaxMemberRecords     = 64                // per response
+	MaxPushed            = 64                // per push
+	MaxMemberRecordBytes = 48 << 10          // total size of the signed member records; leaves space for the other fields
+	MaxIntroduced        = 8                 // other peers in the response to a join
+	MaxHints             = liveness.MaxHints // per message
+	MaxLeaveNotices      = 128               // per message
+	MaxFullLeaves        = 2 * time.Minute   // see PushRequest.FullLeaves
 )
 
 // A Message is one of the requests and responses below. Package wire has validated its content.
 type Message interface{ message() }
 
-// IndexedBeat is a heartbeat with the index of its peer. The index refers to the digest, and
+// IndexedHeartbeat is a heartbeat with the index of its peer. The index refers to the digest, and
 // continues into the message's member records.
-type IndexedBeat struct {
-	Index   int
-	Contact uint16 // low bits of its member record's sequence
-	view.Beat
+type IndexedHeartbeat struct {
+	Index          int
+	RecordSequence uint16 // low bits of its member record's sequence
+	view.Heartbeat
 }
 
 // indexed returns a heartbeat of the owner of c, at an index.
-func indexed(index int, c *view.Contact, b view.Beat) IndexedBeat {
-	return IndexedBeat{Index: index, Contact: uint16(c.Sequence), Beat: b} //nolint:gosec // low bits are meant
+func indexed(index int, c *view.MemberRecord, b view.Heartbeat) IndexedHeartbeat {
+	return IndexedHeartbeat{Index: index, RecordSequence: uint16(c.Sequence), Heartbeat: b} //nolint:gosec // low bits are meant
 }
 
 // JoinRequest introduces the caller.
 type JoinRequest struct {
-	Contact  *view.Contact
-	Beat     view.Beat // Sequence 0 for none
-	Active   bool      // asks to be an active peer
-	Urgent   bool      // the caller has too few active peers
-	Sample   bool      // a step of the walk that fills the caller's sample
-	Parted   bool      // the caller is a client, and the responder is not to be one of its servers
-	Observed string    // the caller's host as seen by transport; not on the wire
+	MemberRecord *view.MemberRecord
+	Heartbeat    view.Heartbeat // Sequence 0 for none
+	Active       bool           // asks to be an active peer
+	Urgent       bool           // the caller has too few active peers
+	Sample       bool           // a step of the walk that fills the caller's sample
+	Parted       bool           // the caller is a client, and the responder is not to be one of its servers
+	Observed     string         // the caller's host as seen by transport; not on the wire
 }
 
 // JoinResponse introduces the responder and some of its peers.
 type JoinResponse struct {
-	Contact  *view.Contact
-	Beat     view.Beat
-	Observed string // the caller's host
-	Active   bool
-	Contacts []*view.Contact
+	MemberRecord  *view.MemberRecord
+	Heartbeat     view.Heartbeat
+	Observed      string // the caller's host
+	Active        bool
+	MemberRecords []*view.MemberRecord
 }
 
 // ExchangeRequest carries the caller's digest and its newest heartbeats.
 type ExchangeRequest struct {
 	Salt        uint64
 	Digest      []view.Version
-	Beats       []IndexedBeat
+	Heartbeats  []IndexedHeartbeat
 	AliveHash   uint64
 	Hashes      Hashes        // of the tables of signed records
 	Hints       []Hint        // peers that the caller suspects or recently declared dead
 	Summary     *view.Summary // the caller's data signature; nil if the responder has it
 	SummaryHeld uint64        // hash of the caller's copy of the responder's; 0 for none
 	Full        bool          // the caller has little space for members outside its digest
-	Refill      int           // unless Full is set, how many of those it wants, up to MaxContacts; 0 for any number
+	Refill      int           // unless Full is set, how many of those it wants, up to MaxMemberRecords; 0 for any number
 	Active      bool          // the caller has the responder as an active peer
 	Returning   bool          // the caller has been away, and may still lack access records
 	Gives       bool          // peers may replicate the sender's data
@@ -77,18 +77,18 @@ type ExchangeRequest struct {
 
 // ExchangeResponse carries what the digest lacks.
 type ExchangeResponse struct {
-	Beats       []IndexedBeat
-	Contacts    []*view.Contact
-	AliveHash   uint64
-	Hashes      Hashes        // of the tables of signed records
-	Hints       []Hint        // as in a request
-	Summary     *view.Summary // the responder's data signature; nil if the caller has it
-	SummaryHeld uint64        // hash of the responder's copy of the caller's; 0 for none
-	Idle        bool          // the responder has slowed its exchanges, so its heartbeats are older
-	Passive     bool          // the responder declines to be the caller's active peer
-	Returning   bool          // as in a request
-	Gives       bool          // peers may replicate the sender's data
-	DataHash    uint64        // 0 if unknown
+	Heartbeats    []IndexedHeartbeat
+	MemberRecords []*view.MemberRecord
+	AliveHash     uint64
+	Hashes        Hashes        // of the tables of signed records
+	Hints         []Hint        // as in a request
+	Summary       *view.Summary // the responder's data signature; nil if the caller has it
+	SummaryHeld   uint64        // hash of the responder's copy of the caller's; 0 for none
+	Idle          bool          // the responder has slowed its exchanges, so its heartbeats are older
+	Passive       bool          // the responder declines to be the caller's active peer
+	Returning     bool          // as in a request
+	Gives         bool          // peers may replicate the sender's data
+	DataHash      uint64        // 0 if unknown
 
 	LeaveNotices []view.LeaveNotice // of members that the digest lists as running
 	FullLeaves   time.Duration      // as in a push
@@ -97,14 +97,14 @@ type ExchangeResponse struct {
 // ProbeRequest asks a peer for its newest heartbeat. It carries the caller's, so that one call
 // serves both.
 type ProbeRequest struct {
-	Contact uint16      // low bits of the sequence of the peer's member record, as the caller has it
-	Beat    IndexedBeat // the caller's, at index 0; Sequence 0 for none
+	RecordSequence uint16           // low bits of the sequence of the peer's member record, as the caller has it
+	Heartbeat      IndexedHeartbeat // the caller's, at index 0; Sequence 0 for none
 }
 
 // ProbeResponse carries the probed peer's own heartbeat.
 type ProbeResponse struct {
-	Beat    IndexedBeat   // at index 0; Sequence 0 for none
-	Contact *view.Contact // nil if the caller has it
+	Heartbeat    IndexedHeartbeat   // at index 0; Sequence 0 for none
+	MemberRecord *view.MemberRecord // nil if the caller has it
 
 	Suspected bool // the responder suspects the caller, or cannot reach it
 }
@@ -114,23 +114,23 @@ type HintRequest struct {
 	Hints []Hint
 }
 
-// HintResponse refutes hints. A heartbeat's Index refers to the hints, and continues into Contacts.
+// HintResponse refutes hints. A heartbeat's Index refers to the hints, and continues into MemberRecords.
 type HintResponse struct {
-	Beats    []IndexedBeat
-	Contacts []*view.Contact
-	Hints    []Hint // the responder's other suspicions
+	Heartbeats    []IndexedHeartbeat
+	MemberRecords []*view.MemberRecord
+	Hints         []Hint // the responder's other suspicions
 
 	LeaveNotices []view.LeaveNotice // of the suspects that have left
 }
 
-// PushRequest spreads updates immediately. Each heartbeat's Index refers to Contacts.
+// PushRequest spreads updates immediately. Each heartbeat's Index refers to MemberRecords.
 type PushRequest struct {
-	Contacts []*view.Contact
-	Beats    []IndexedBeat
-	Reached  bool // the caller has just reached these members, which the receiver suspected
-	Parted   bool // the caller has dropped the receiver as an active peer
-	Absences []records.AbsenceReport
-	Hashes   Hashes // with broadcasts, those of the caller's revocation records and grants
+	MemberRecords []*view.MemberRecord
+	Heartbeats    []IndexedHeartbeat
+	Reached       bool // the caller has just reached these members, which the receiver suspected
+	Parted        bool // the caller has dropped the receiver as an active peer
+	Absences      []records.AbsenceReport
+	Hashes        Hashes // with broadcasts, those of the caller's revocation records and grants
 	Records
 
 	LeaveNotices []view.LeaveNotice

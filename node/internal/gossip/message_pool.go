@@ -13,7 +13,7 @@ const maxSpare = 1 << 10
 // nil, because the machine cannot know when their messages have been sent.
 type Spare struct {
 	digests        [][]view.Version
-	heartbeatLists [][]IndexedBeat
+	heartbeatLists [][]IndexedHeartbeat
 	held           [][]*view.Entry // the peers of digests
 	sends          [][]Send
 	work           scratch
@@ -21,12 +21,12 @@ type Spare struct {
 
 // scratch is working memory whose content does not outlast a turn.
 type scratch struct {
-	distances latency.TrackerScratch
+	latencies latency.TrackerScratch
 	indexes   []int // view indexes of the peers that may be joined
 	ids       []byte
 	free      []int // indexes of active peers, to draw a partner from
 	warm      []int
-	fresh     []IndexedBeat
+	fresh     []IndexedHeartbeat
 	me        view.Entry // this node's own record
 }
 
@@ -45,7 +45,7 @@ func (s *Spare) Take(req ExchangeRequest, resp ExchangeResponse) {
 		return
 	}
 	s.digests = withBuffer(s.digests, req.Digest)
-	s.heartbeatLists = withBuffer(withBuffer(s.heartbeatLists, req.Beats), resp.Beats)
+	s.heartbeatLists = withBuffer(withBuffer(s.heartbeatLists, req.Heartbeats), resp.Heartbeats)
 }
 
 // withBuffer returns the pool with buf added and emptied, unless buf has no capacity or the pool is full.
@@ -72,12 +72,12 @@ func (s *Spare) recycle(held []*view.Entry) {
 }
 
 // heartbeats returns an empty buffer for n heartbeats.
-func (s *Spare) heartbeats(n int) []IndexedBeat {
+func (s *Spare) heartbeats(n int) []IndexedHeartbeat {
 	if s == nil {
-		return make([]IndexedBeat, 0, n)
+		return make([]IndexedHeartbeat, 0, n)
 	}
 	if b := takeBuffer(&s.heartbeatLists); cap(b) >= n {
 		return b
 	}
-	return make([]IndexedBeat, 0, MaxBeats)
+	return make([]IndexedHeartbeat, 0, MaxHeartbeats)
 }

@@ -27,7 +27,7 @@ func TestLostPushOfNewAddressIsRepeated(t *testing.T) {
 		})
 		nw.advance(4 * time.Second)
 		nw.partitioned = func(from, to *testNode) bool { // only peers that know the new address reach it
-			return to == a && !slices.Equal(from.Addresses(a.ID()), a.Contact().Addresses)
+			return to == a && !slices.Equal(from.Addresses(a.ID()), a.MemberRecord().Addresses)
 		}
 		nw.waitFor(5*time.Second, nw.allAlive)
 	}
@@ -42,7 +42,7 @@ func TestStrainedNodeRepeatsItsPushOnce(t *testing.T) {
 	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	late := a.Deadline().Add(lateness)
 	a.Advance(late) // the node is now strained
-	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.ownRecord}})
+	a.send(late, peer, PushRequest{MemberRecords: []*view.MemberRecord{a.ownRecord}})
 	a.Effects()
 	for i, wantRepeated := range []int{1, 0} {
 		a.Fail(late, a.lastCall, Unanswered)

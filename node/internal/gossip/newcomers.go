@@ -21,12 +21,12 @@ const (
 // port, it may have no route to any member, so this node dials it. It is not in the address cache, whose
 // members count as lost while they do not answer.
 type newcomer struct {
-	record       *view.Contact
+	record       *view.MemberRecord
 	joined, next time.Time
 }
 
 // awaitNewcomer remembers to dial a newcomer. It keeps only the latest maxNewcomers.
-func (m *Machine) awaitNewcomer(now time.Time, record *view.Contact) {
+func (m *Machine) awaitNewcomer(now time.Time, record *view.MemberRecord) {
 	m.newcomers = append(m.newcomers, newcomer{record: record, joined: now, next: now.Add(newcomerPause)})
 	m.newcomers = m.newcomers[max(0, len(m.newcomers)-maxNewcomers):]
 }

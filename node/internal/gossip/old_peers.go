@@ -21,9 +21,9 @@ const (
 
 // An oldPeer is a member of which this node has seen a record from a release before 0.8.
 type oldPeer struct {
-	record    *view.Contact // the newest; after an upgrade, it outdates the old ones that still circulate
-	confirmed bool          // the member has presented an old record itself, and has not left or been upgraded since
-	until     time.Time     // when the entry expires
+	record    *view.MemberRecord // the newest; after an upgrade, it outdates the old ones that still circulate
+	confirmed bool               // the member has presented an old record itself, and has not left or been upgraded since
+	until     time.Time          // when the entry expires
 	nextProbe time.Time
 }
 
@@ -31,7 +31,7 @@ type oldPeer struct {
 func (p *oldPeer) mayRunOld() bool { return p.record.OldRelease() && !p.record.Left }
 
 // OldPeers returns the member records of the members that are known to run a release before 0.8.
-func (m *Machine) OldPeers(now time.Time) (records []*view.Contact) {
+func (m *Machine) OldPeers(now time.Time) (records []*view.MemberRecord) {
 	for _, p := range m.oldPeers {
 		if p.confirmed && m.records.checkChain(now, p.record.Chain) == nil {
 			records = append(records, p.record)
@@ -54,7 +54,7 @@ func (m *Machine) OldEpochs() map[pki.ID]uint64 {
 
 // screenRelease reports whether a member record may enter the view, as far as its owner's release is concerned.
 // fromOwner says that the owner has just presented it.
-func (m *Machine) screenRelease(now time.Time, c *view.Contact, fromOwner bool) bool {
+func (m *Machine) screenRelease(now time.Time, c *view.MemberRecord, fromOwner bool) bool {
 	if c.ID == m.id {
 		return true // the node must outbid its own record from before its upgrade
 	}
@@ -99,7 +99,7 @@ func (m *Machine) findOldPeer(id pki.ID) *oldPeer {
 
 // addOldPeer returns a new entry for the owner of c, or nil if the table is full. A record that its owner has
 // presented displaces an unconfirmed entry, so that forwarded records cannot hide a member from the operator.
-func (m *Machine) addOldPeer(now time.Time, c *view.Contact, fromOwner bool) *oldPeer {
+func (m *Machine) addOldPeer(now time.Time, c *view.MemberRecord, fromOwner bool) *oldPeer {
 	if len(m.oldPeers) >= maxOldPeers {
 		i := slices.IndexFunc(m.oldPeers, func(p *oldPeer) bool { return !p.confirmed })
 		if i < 0 || !fromOwner {
@@ -115,7 +115,7 @@ func (m *Machine) addOldPeer(now time.Time, c *view.Contact, fromOwner bool) *ol
 }
 
 // updateOldPeer replaces an entry's member record if c is newer.
-func (m *Machine) updateOldPeer(p *oldPeer, c *view.Contact) {
+func (m *Machine) updateOldPeer(p *oldPeer, c *view.MemberRecord) {
 	if c.Sequence > p.record.Sequence {
 		p.record = c
 		p.confirmed = p.confirmed && p.mayRunOld()
@@ -132,7 +132,7 @@ func (m *Machine) confirmOldPeer(now time.Time, p *oldPeer) {
 
 	if !p.confirmed {
 		p.confirmed = true
-		m.emitEvent(Notice{Kind: KindRefused, Severity: Warning, Peer: c.ID, Name: c.Name, Detail: c.CheckRelease().Error()})
+		m.emitEvent(Event{Kind: KindRefused, Severity: Warning, Peer: c.ID, Name: c.Name, Detail: c.CheckRelease().Error()})
 	}
 }
 
@@ -164,6 +164,6 @@ func (m *Machine) probeOldPeer(now time.Time) {
 	next.nextProbe = now.Add(oldPeerProbe)
 	// The response has the member record only if the request names a different one.
 	otherRecord := ^uint16(next.record.Sequence) //nolint:gosec // low bits are meant
-	m.send(now, next.record.ID, ProbeRequest{Contact: otherRecord})
+	m.send(now, next.record.ID, ProbeRequest{RecordSequence: otherRecord})
 	m.effects.lastSend().Addresses = next.record.Paths()
 }

@@ -18,13 +18,13 @@ func (tn *testNode) restartAs(lacks uint32) {
 }
 
 // forward has the node receive member records from a peer that does not own them.
-func (tn *testNode) forward(records ...*view.Contact) {
-	tn.step(func() { tn.Receive(tn.nw.now, unknownID(1), PushRequest{Contacts: records}) })
+func (tn *testNode) forward(records ...*view.MemberRecord) {
+	tn.step(func() { tn.Receive(tn.nw.now, unknownID(1), PushRequest{MemberRecords: records}) })
 }
 
 func (tn *testNode) expectOldPeers(when string, want ...string) {
 	tn.nw.t.Helper()
-	got := lists.Map(tn.Snapshot(tn.nw.now).OldPeers, func(c *view.Contact) string { return c.Name })
+	got := lists.Map(tn.Snapshot(tn.nw.now).OldPeers, func(c *view.MemberRecord) string { return c.Name })
 	if !slices.Equal(got, want) {
 		tn.nw.t.Errorf("%s: %s reports the old peers %v, want %v", when, tn.name, got, want)
 	}
@@ -42,16 +42,16 @@ func withOldMember(t *testing.T, mode pki.Mode) (nw *testNetwork, root, old *tes
 func TestOldRecordNeverEntersTheView(t *testing.T) {
 	for name, deliver := range map[string]func(now time.Time, root, old *testNode){
 		"push": func(now time.Time, root, old *testNode) {
-			root.Receive(now, old.ID(), PushRequest{Contacts: []*view.Contact{old.Contact()}})
+			root.Receive(now, old.ID(), PushRequest{MemberRecords: []*view.MemberRecord{old.MemberRecord()}})
 		},
 		"join":   func(now time.Time, root, old *testNode) { root.Receive(now, old.ID(), old.Greeting(now)) },
-		"lookup": func(now time.Time, root, old *testNode) { root.Pin(now, old.Contact()) },
-		"relay":  func(now time.Time, root, old *testNode) { root.EdgeAttached(now, old.Contact()) },
+		"lookup": func(now time.Time, root, old *testNode) { root.Pin(now, old.MemberRecord()) },
+		"relay":  func(now time.Time, root, old *testNode) { root.EdgeAttached(now, old.MemberRecord()) },
 		"seed address": func(now time.Time, root, old *testNode) {
-			root.Visited(now, "old:7401", old.ID(), JoinResponse{Contact: old.Contact(), Active: true})
+			root.Visited(now, "old:7401", old.ID(), JoinResponse{MemberRecord: old.MemberRecord(), Active: true})
 		},
 		"introduction": func(now time.Time, root, old *testNode) {
-			root.Introduce(now, unknownID(1), []*view.Contact{old.Contact()})
+			root.Introduce(now, unknownID(1), []*view.MemberRecord{old.MemberRecord()})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestOldRecordNeverEntersTheView(t *testing.T) {
 
 func TestOldRecordStillRevokesCertificates(t *testing.T) {
 	_, root, old := withOldMember(t, pki.Server)
-	record := *old.Contact()
+	record := *old.MemberRecord()
 	record.MinEpoch = record.Epoch
 	root.forward(&record)
 	if got := root.Trust().MinEpoch[old.ID()]; got != record.Epoch {
@@ -78,13 +78,13 @@ func TestOldRecordStillRevokesCertificates(t *testing.T) {
 
 func TestNodeOutbidsItsOwnOldRecord(t *testing.T) {
 	_, root, _ := withOldMember(t, pki.Server)
-	earlier := *root.Contact()
+	earlier := *root.MemberRecord()
 	earlier.Features &^= view.FeatureInspection
 	earlier.Sequence += 1000
-	earlier.Sealed.Payload = []byte("earlier")
+	earlier.Envelope.Payload = []byte("earlier")
 	root.nw.strict = false // the node reports a clone
 	root.forward(&earlier)
-	if got := root.Contact().Sequence; got <= earlier.Sequence {
+	if got := root.MemberRecord().Sequence; got <= earlier.Sequence {
 		t.Errorf("got the sequence %d, want more than %d", got, earlier.Sequence)
 	}
 	root.expectOldPeers("after its own record arrived")
@@ -98,9 +98,9 @@ func TestReportOfOldPeerClears(t *testing.T) {
 		},
 		"left": func(nw *testNetwork, root, old *testNode) {
 			old.step(func() { old.Leave(nw.now) })
-			root.forward(old.Contact())
+			root.forward(old.MemberRecord())
 		},
-		"evicted": func(_ *testNetwork, root, old *testNode) { root.planAndRule(RuleRequest{Peer: old.ID()}) },
+		"evicted": func(_ *testNetwork, root, old *testNode) { root.planAndSign(RevocationRequest{Peer: old.ID()}) },
 		"long gone": func(nw *testNetwork, _, old *testNode) {
 			old.kill()
 			nw.advance(oldPeerLife + 5*time.Second)
@@ -108,10 +108,10 @@ func TestReportOfOldPeerClears(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			nw, root, old := withOldMember(t, pki.Server)
-			root.forward(old.Contact())
+			root.forward(old.MemberRecord())
 			nw.advance(oldPeerLife + time.Minute)
 			root.expectOldPeers("while it runs", "old")
-			if events := lists.Count(root.events, func(n Notice) bool { return n.Kind == KindRefused }); events != 1 {
+			if events := lists.Count(root.events, func(n Event) bool { return n.Kind == KindRefused }); events != 1 {
 				t.Errorf("got %d events about the old member, want 1", events)
 			}
 
@@ -123,7 +123,7 @@ func TestReportOfOldPeerClears(t *testing.T) {
 
 func TestOldClientIsReportedUntilItsUpgrade(t *testing.T) {
 	nw, root, old := withOldMember(t, pki.Client)
-	old.step(func() { old.Introduce(nw.now, root.ID(), []*view.Contact{root.Contact()}) })
+	old.step(func() { old.Introduce(nw.now, root.ID(), []*view.MemberRecord{root.MemberRecord()}) })
 	nw.advance(5 * time.Second)
 	root.expectOldPeers("after its join", "old")
 	if got := root.OldEpochs()[old.ID()]; got != old.Epoch() {
@@ -142,10 +142,10 @@ func TestOldClientIsReportedUntilItsUpgrade(t *testing.T) {
 func TestStaleOldRecordIsNotReported(t *testing.T) {
 	for _, knowsUpgrade := range []bool{false, true} {
 		nw, root, member := withOldMember(t, pki.Server)
-		stale := member.Contact()
+		stale := member.MemberRecord()
 		member.restartAs(0)
 		if knowsUpgrade {
-			root.forward(member.Contact())
+			root.forward(member.MemberRecord())
 		}
 
 		nw.afterStep = func(*testNode) { root.expectOldPeers("at some point") }
@@ -161,7 +161,7 @@ func TestStaleOldRecordIsNotReported(t *testing.T) {
 
 func TestDowngradedPeerLeavesTheView(t *testing.T) {
 	nw, root, member := convergedPair(t)
-	before := member.Contact()
+	before := member.MemberRecord()
 	member.restartAs(view.FeatureInspection)
 	nw.advance(5 * time.Second)
 	root.forward(before)
@@ -191,7 +191,7 @@ func TestUpgradedNetworkReunites(t *testing.T) {
 
 func TestOldPeersAreBounded(t *testing.T) {
 	nw, root, old := withOldMember(t, pki.Server)
-	oldRecord := func(n int) *view.Contact {
+	oldRecord := func(n int) *view.MemberRecord {
 		c := root.fakeMember(n)
 		c.Features = 0
 		return c
@@ -205,7 +205,7 @@ func TestOldPeersAreBounded(t *testing.T) {
 
 	for n := range 2 * maxOldPeers {
 		c := oldRecord(n)
-		root.Receive(nw.now, c.ID, JoinRequest{Contact: c})
+		root.Receive(nw.now, c.ID, JoinRequest{MemberRecord: c})
 	}
 	if got := len(root.oldPeers); got != maxOldPeers {
 		t.Errorf("got %d entries, want %d", got, maxOldPeers)
@@ -217,7 +217,7 @@ func TestRestartInheritsNoOldRelay(t *testing.T) {
 	b := newRelayedBench(t)
 	b.Reach().Relays[0].Features &^= view.FeatureInspection
 	m := b.restarted(func(*Settings) {})
-	if len(m.WantedRelays()) > 0 || len(m.Contact().Relays) > 0 {
+	if len(m.WantedRelays()) > 0 || len(m.MemberRecord().Relays) > 0 {
 		t.Error("the node has kept the old relay")
 	}
 }
@@ -227,7 +227,7 @@ func TestInheritedOldRecordIsNotReported(t *testing.T) {
 	nw, root, server := withOldMember(t, pki.Server)
 	heir := nw.addNode("heir", root, pki.Client)
 	heir.disk.Reach = heir.Reach()
-	heir.disk.Reach.Servers = []*view.Contact{server.Contact()}
+	heir.disk.Reach.Servers = []*view.MemberRecord{server.MemberRecord()}
 	server.restartAs(0)
 	heir.restartAs(0)
 
@@ -240,7 +240,7 @@ func TestInheritedOldRecordIsNotReported(t *testing.T) {
 
 func TestWalkAvoidsOldPeers(t *testing.T) {
 	_, root, old := withOldMember(t, pki.Server)
-	if !acceptsSteps(root.Contact()) || acceptsSteps(old.Contact()) {
+	if !acceptsSteps(root.MemberRecord()) || acceptsSteps(old.MemberRecord()) {
 		t.Error("a walk must lead to the current member, and not to the old one")
 	}
 }

@@ -24,7 +24,7 @@ func (m *Machine) busy(now time.Time) bool { return m.detector.Busy(now) || m.Ov
 func (m *Machine) noteAnswer(now time.Time, c *call) {
 	switch c.req.(type) {
 	case ExchangeRequest, ProbeRequest, HintRequest, PushRequest:
-		m.distances.Called(now, c.to, now.Sub(c.begun))
+		m.latencies.Called(now, c.to, now.Sub(c.begun))
 		if !m.detector.Suspects(c.to) { // a suspect gets many probes, and its delays are probably its own
 			m.detector.Timed(now, m.slow(now, c.to, now.Sub(c.begun)))
 		}
@@ -37,8 +37,8 @@ func (m *Machine) slow(now time.Time, id pki.ID, took time.Duration) bool {
 	if e == nil || took <= slowAnswer {
 		return false
 	}
-	rtt := m.distances.Estimate(now, e)
-	return rtt.N > 0 && took > slowAnswer+2*rtt.Distance
+	rtt := m.latencies.Estimate(now, e)
+	return rtt.N > 0 && took > slowAnswer+2*rtt.RTT
 }
 
 // extendTimeouts gives the calls of an overloaded or quiet node time to finish. A call that times out has cost

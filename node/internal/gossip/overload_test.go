@@ -48,7 +48,7 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 	nw.latency = normalLatency
 	nw.advance(35 * time.Second)
 	for _, a := range nw.nodes {
-		if i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead }); i >= 0 {
+		if i := slices.IndexFunc(a.events, func(n Event) bool { return n.Kind == KindDead }); i >= 0 {
 			t.Errorf("%s declared a peer dead: %+v", a.name, a.events[i])
 		}
 	}

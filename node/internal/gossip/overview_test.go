@@ -22,8 +22,8 @@ func TestOverviewsAgreeWithTheSnapshot(t *testing.T) {
 	s := a.Snapshot(nw.now)
 	want := lists.Map(s.Peers, func(p Peer) Overview {
 		return Overview{
-			Contact: p.Contact, State: p.State, Age: p.Age, Latency: p.Path.Distance, Group: p.Path.Group,
-			Distance: p.Distance, Comparable: p.Comparable, DataSync: p.DataSync, Roles: p.Roles,
+			MemberRecord: p.MemberRecord, State: p.State, Age: p.Age, Latency: p.Path.RTT, Group: p.Path.Group,
+			Divergence: p.Divergence, Comparable: p.Comparable, DataSync: p.DataSync, Roles: p.Roles,
 		}
 	})
 	if !slices.ContainsFunc(want, func(o Overview) bool { return o.Latency > 0 && o.Group != "" }) {
@@ -33,7 +33,7 @@ func TestOverviewsAgreeWithTheSnapshot(t *testing.T) {
 		t.Errorf("peers: got %+v, want %+v", got, want)
 	}
 
-	own := Overview{Contact: s.Contact, State: view.Alive, Age: s.Age, Roles: s.Roles}
+	own := Overview{MemberRecord: s.MemberRecord, State: view.Alive, Age: s.Age, Roles: s.Roles}
 	if got := a.OwnOverview(nw.now); !reflect.DeepEqual(got, own) {
 		t.Errorf("this node: got %+v, want %+v", got, own)
 	}

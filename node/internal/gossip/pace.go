@@ -198,7 +198,7 @@ func (m *Machine) features(now time.Time) uint32 {
 
 // isRenewal reports whether a member record only renews a running member's hash chain or certificate. In a large
 // network, some member does that every few minutes.
-func isRenewal(before *view.Entry, c *view.Contact) bool {
+func isRenewal(before *view.Entry, c *view.MemberRecord) bool {
 	if !running(before) {
 		return false
 	}
@@ -208,11 +208,11 @@ func isRenewal(before *view.Entry, c *view.Contact) bool {
 }
 
 // isRestart reports whether a member record comes from a later start of the member than the record before it.
-func isRestart(before *view.Entry, c *view.Contact) bool {
+func isRestart(before *view.Entry, c *view.MemberRecord) bool {
 	return before.Epoch != c.Epoch && before.Incarnation != c.Incarnation
 }
 
-// quiet reports whether this node has asked to be called rarely. See [view.Contact.QuietPace].
+// quiet reports whether this node has asked to be called rarely. See [view.MemberRecord.QuietPace].
 func (m *Machine) quiet() bool { return m.ownRecord.QuietPace() > 0 }
 
 // quietPeer reports whether a peer has asked to be called rarely.

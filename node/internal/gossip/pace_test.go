@@ -28,7 +28,7 @@ func (nw *testNetwork) addMember(mode pki.Mode, interval time.Duration, lacks ui
 	tn.kill()
 	tn.interval, tn.lacks = interval, lacks
 	tn.start()
-	tn.step(func() { tn.Introduce(nw.now, first.ID(), []*view.Contact{first.Contact()}) })
+	tn.step(func() { tn.Introduce(nw.now, first.ID(), []*view.MemberRecord{first.MemberRecord()}) })
 	return tn
 }
 
@@ -40,7 +40,7 @@ func countIdle(nodes []*testNode) int {
 func (nw *testNetwork) expectNoAlarms() {
 	nw.t.Helper()
 	for _, tn := range nw.nodes {
-		if i := slices.IndexFunc(tn.events, func(n Notice) bool { return n.Kind == KindDead || n.Kind == KindLate }); i >= 0 {
+		if i := slices.IndexFunc(tn.events, func(n Event) bool { return n.Kind == KindDead || n.Kind == KindLate }); i >= 0 {
 			nw.t.Fatalf("%s marked a peer late or dead: %+v", tn.name, tn.events[i])
 		}
 	}
@@ -97,7 +97,7 @@ func TestRenewalsWakeNobody(t *testing.T) {
 	b.step(func() { testutil.Must(b.Rotate(nw.now)) })
 	nw.advance(3 * time.Second)
 	for _, tn := range nw.nodes[2:] {
-		if !tn.idle(nw.now) || tn.Held(a.ID()).Contact != a.Contact() || tn.Held(b.ID()).Contact != b.Contact() {
+		if !tn.idle(nw.now) || tn.Held(a.ID()).MemberRecord != a.MemberRecord() || tn.Held(b.ID()).MemberRecord != b.MemberRecord() {
 			t.Errorf("%s is no longer idle, or lacks a renewed member record (idle: %t)", tn.name, tn.idle(nw.now))
 		}
 	}
@@ -188,7 +188,7 @@ func TestQuietMembers(t *testing.T) {
 				took = nw.waitFor(slowPace, allListAs(normal[last], view.Dead, quiet...))
 				t.Log("the quiet ones know after another", took)
 				nw.advance(untilIdle)
-				normal[0].planAndRule(RuleRequest{Peer: normal[last].ID()})
+				normal[0].planAndSign(RevocationRequest{Peer: normal[last].ID()})
 				nw.waitFor(time.Second, allListAs(normal[last], view.Evicted, quiet...))
 
 				// The normal members detect that a quiet member is cut off, and then that it is back.

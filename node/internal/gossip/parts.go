@@ -27,14 +27,14 @@ import (
 
 // A host is what every part needs from the machine. Each part extends it.
 type host interface {
-	Contact() *view.Contact // this node's member record
-	ActivePeers() []pki.ID  // sorted; the caller must not keep or change them
+	MemberRecord() *view.MemberRecord // this node's member record
+	ActivePeers() []pki.ID            // sorted; the caller must not keep or change them
 	hasLeft() bool
 
 	// send queues a request. The machine passes the result of a pull to signedRecords, and that of a
 	// ReachRequest to reachability.
 	send(now time.Time, to pki.ID, req Message) *call
-	emitEvent(Notice)
+	emitEvent(Event)
 }
 
 // A part holds the state that the machine shares with its parts. No part adds or removes a peer in the view.
@@ -52,7 +52,7 @@ func (p *part[H]) mode() pki.Mode { return p.cfg.Chain.Mode() }
 // emit emits an event with a formatted description.
 func (p *part[H]) emit(k Kind, s Severity, peer pki.ID, format string, args ...any) {
 	if p.cfg.reports(k, s) {
-		p.host.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
+		p.host.emitEvent(Event{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 	}
 }
 

@@ -25,13 +25,13 @@ type fakeHost struct {
 	cache   addressCache
 	effects Effects
 
-	record    *view.Contact
+	record    *view.MemberRecord
 	active    []pki.ID
 	left      bool
 	calls     []*call
-	events    []Notice
+	events    []Event
 	published int // member records
-	enforced  int // calls of enforceRulings
+	enforced  int // calls of enforceRevocations
 }
 
 func newFakeHost() *fakeHost {
@@ -42,7 +42,7 @@ func newFakeHost() *fakeHost {
 	return &fakeHost{
 		cfg:    Config{Settings: settings, Identity: self, Genesis: genesis, Chain: chain, Random: rand.New(rand.NewPCG(1, 2))},
 		view:   view.New(self.ID()),
-		record: &view.Contact{ID: self.ID(), Name: "self", Mode: pki.Server, Addresses: settings.Addresses, Chain: chain},
+		record: &view.MemberRecord{ID: self.ID(), Name: "self", Mode: pki.Server, Addresses: settings.Addresses, Chain: chain},
 	}
 }
 
@@ -52,17 +52,17 @@ func fakePart[H host](h *fakeHost) part[H] {
 }
 
 // admit returns the member record of a new server below the member with the given record.
-func (h *fakeHost) admit(name string, nominator *view.Contact) *view.Contact {
+func (h *fakeHost) admit(name string, nominator *view.MemberRecord) *view.MemberRecord {
 	identity, above := testutil.Identity(name), testutil.Identity(nominator.Name)
 	n := pki.Nomination{Network: h.cfg.Genesis.Network(), Nominator: above.Key(), Mode: pki.Server, MayNominate: true}
-	return &view.Contact{
+	return &view.MemberRecord{
 		ID: identity.ID(), Key: identity.Key(), Name: name, Mode: pki.Server, Sequence: 1, Period: time.Second,
 		Chain: testutil.Must(nominator.Chain.Admit(above, identity.Key(), n, startTime)), Features: view.Features,
 	}
 }
 
 // connect makes a member an alive, active peer.
-func (h *fakeHost) connect(c *view.Contact) *view.Entry {
+func (h *fakeHost) connect(c *view.MemberRecord) *view.Entry {
 	e, _ := h.view.Put(startTime, c)
 	e.State = view.Alive
 	h.active = append(h.active, c.ID)
@@ -89,11 +89,11 @@ func (h *fakeHost) publish(time.Time) error {
 	return nil
 }
 
-func (h *fakeHost) Contact() *view.Contact                   { return h.record }
+func (h *fakeHost) MemberRecord() *view.MemberRecord         { return h.record }
 func (h *fakeHost) ActivePeers() []pki.ID                    { return h.active }
 func (h *fakeHost) hasLeft() bool                            { return h.left }
-func (h *fakeHost) emitEvent(n Notice)                       { h.events = append(h.events, n) }
-func (h *fakeHost) enforceRulings(time.Time)                 { h.enforced++ }
+func (h *fakeHost) emitEvent(n Event)                        { h.events = append(h.events, n) }
+func (h *fakeHost) enforceRevocations(time.Time)             { h.enforced++ }
 func (h *fakeHost) Whole(time.Time) bool                     { return true }
 func (h *fakeHost) Isolated() bool                           { return false }
 func (h *fakeHost) Overloaded() bool                         { return false }

@@ -35,7 +35,7 @@ func (tn *testNode) work(tasks int, length time.Duration) {
 func (nw *testNetwork) expectNoVerdicts() {
 	nw.t.Helper()
 	for _, tn := range nw.nodes {
-		i := slices.IndexFunc(tn.events, func(n Notice) bool { return n.Kind == KindLate || n.Kind == KindDead })
+		i := slices.IndexFunc(tn.events, func(n Event) bool { return n.Kind == KindLate || n.Kind == KindDead })
 		if i >= 0 {
 			nw.t.Errorf("%s marked %s %s: %s", tn.name, tn.events[i].Name, tn.events[i].Kind, tn.events[i].Detail)
 		}

@@ -50,13 +50,13 @@ func (m *Machine) Stranded() bool {
 // Pin adds a server-mode member to the view, even if the view is full, and keeps it there for
 // [PinLife]. It probes the member unless that has responded recently, or was just probed at the same
 // addresses. If too many are pinned, the one that was used least recently is released.
-func (m *Machine) Pin(now time.Time, c *view.Contact) {
+func (m *Machine) Pin(now time.Time, c *view.MemberRecord) {
 	gone := c.Left || m.leaves.outdates(c)
 	if c.Mode != pki.Server || gone || c.ID == m.id || m.left || m.records.checkChain(now, c.Chain) != nil {
 		return
 	}
 
-	m.records.takeRevocations(now, c.ID, c)
+	m.records.takeCertRevocations(now, c.ID, c)
 	if !m.screenRelease(now, c, false) {
 		return
 	}
@@ -98,8 +98,8 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 
 // repeatsTombstone reports whether a pinned member has answered with the heartbeat in its tombstone only because its
 // next one is not due yet. That happens if it is looked up again soon after it was dropped, and is no replay.
-func repeatsTombstone(e *view.Entry, reported view.Beat) bool {
-	repeated := reported.Sequence > 0 && reported.Sequence == e.BeatSequence
+func repeatsTombstone(e *view.Entry, reported view.Heartbeat) bool {
+	repeated := reported.Sequence > 0 && reported.Sequence == e.HeartbeatSequence
 	return e.Pinned && e.State == view.Unheard && repeated && reported.Age <= e.Period
 }
 
@@ -109,7 +109,7 @@ func (m *Machine) releaseOldestPin() {
 	edges := m.reach.relays.edges
 	spared := append(m.reach.wantedRelays(), edges[:min(len(edges), maxPinnedEdges)]...)
 	oldest := max(0, slices.IndexFunc(m.pins, func(p pin) bool {
-		return !slices.ContainsFunc(spared, func(c *view.Contact) bool { return c.ID == p.id })
+		return !slices.ContainsFunc(spared, func(c *view.MemberRecord) bool { return c.ID == p.id })
 	}))
 
 	m.unpin(m.pins[oldest].id)
@@ -119,7 +119,7 @@ func (m *Machine) releaseOldestPin() {
 // makeSpaceForPin is like makeSpace, but gives up an active peer if the view holds only active and pinned
 // ones. Any member can replace an active peer, whereas calls need that particular pinned one. If too few active
 // peers are left, it releases pins.
-func (m *Machine) makeSpaceForPin(now time.Time, c *view.Contact) bool {
+func (m *Machine) makeSpaceForPin(now time.Time, c *view.MemberRecord) bool {
 	if m.makeSpace(now, c) {
 		return true
 	}

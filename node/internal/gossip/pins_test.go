@@ -49,12 +49,12 @@ func TestPins(t *testing.T) {
 // A lookup may find an outdated record before the current one. Each new path is probed at once, but
 // neither a path that was just probed nor that of an outdated record is probed again.
 func TestPinProbesNewPaths(t *testing.T) {
-	for name, change := range map[string]func(*view.Contact){
-		"moved":   func(c *view.Contact) { c.Addresses = []string{"elsewhere:1"} },
-		"relayed": func(c *view.Contact) { c.Relays = []view.Relay{{Address: "relay:1"}} },
+	for name, change := range map[string]func(*view.MemberRecord){
+		"moved":   func(c *view.MemberRecord) { c.Addresses = []string{"elsewhere:1"} },
+		"relayed": func(c *view.MemberRecord) { c.Relays = []view.Relay{{Address: "relay:1"}} },
 	} {
 		nw, a, b := convergedPair(t)
-		probesOnPin := func(c *view.Contact) int {
+		probesOnPin := func(c *view.MemberRecord) int {
 			before := len(a.effects.Sends)
 			a.Pin(nw.now, c)
 			return len(a.effects.Sends) - before
@@ -155,11 +155,11 @@ func TestPinAcceptsTheHeartbeatOfATombstone(t *testing.T) {
 	for age, want := range map[time.Duration]view.State{time.Second / 2: view.Alive, time.Minute: view.Unheard} {
 		nw, a, b := convergedPair(t)
 		a.drop(nw.now, b.ID())
-		a.Pin(nw.now, b.Contact())
+		a.Pin(nw.now, b.MemberRecord())
 
-		heartbeat := a.Held(b.ID()).Beat(nw.now)
+		heartbeat := a.Held(b.ID()).Heartbeat(nw.now)
 		heartbeat.Age = age
-		a.Reply(nw.now, a.effects.lastSend().Call, ProbeResponse{Beat: indexed(0, b.Contact(), heartbeat)})
+		a.Reply(nw.now, a.effects.lastSend().Call, ProbeResponse{Heartbeat: indexed(0, b.MemberRecord(), heartbeat)})
 		if got := a.Held(b.ID()).State; got != want {
 			t.Errorf("after an answer with the age %s: got %s, want %s", age, got, want)
 		}

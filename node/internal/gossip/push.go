@@ -59,8 +59,8 @@ func (m *Machine) push(now time.Time) {
 	m.outbox.last = now
 
 	var items []pushItem
-	handled := 0                 // pending records that this push sends or discards
-	spaceLeft := MaxContactBytes // in bytes
+	handled := 0                      // pending records that this push sends or discards
+	spaceLeft := MaxMemberRecordBytes // in bytes
 	for _, p := range m.outbox.pending {
 		e := m.ownEntry()
 		if p.id != m.ID() {
@@ -89,7 +89,7 @@ func (m *Machine) push(now time.Time) {
 		return
 	}
 	for _, id := range m.pushTo(now) {
-		if req := pushFor(now, id, items); len(req.Contacts) > 0 {
+		if req := pushFor(now, id, items); len(req.MemberRecords) > 0 {
 			m.send(now, id, req)
 		}
 	}
@@ -99,10 +99,10 @@ func (m *Machine) push(now time.Time) {
 func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 	for _, item := range items {
 		if e := item.entry; !slices.Contains(item.by, to) {
-			if e.BeatSequence > 0 && e.State != view.Left {
-				req.Beats = append(req.Beats, indexed(len(req.Contacts), e.Contact, e.Beat(now)))
+			if e.HeartbeatSequence > 0 && e.State != view.Left {
+				req.Heartbeats = append(req.Heartbeats, indexed(len(req.MemberRecords), e.MemberRecord, e.Heartbeat(now)))
 			}
-			req.Contacts = append(req.Contacts, e.Contact)
+			req.MemberRecords = append(req.MemberRecords, e.MemberRecord)
 		}
 	}
 	return req

@@ -24,7 +24,7 @@ type reachHost interface {
 // relays if some cannot. It also tracks which peers depend on relays.
 type reachability struct {
 	part[reachHost]
-	distances *latency.Tracker // to find near relays and distant testers
+	latencies *latency.Tracker // to find near relays and distant testers
 
 	addresses ownAddresses
 	test      reachTest
@@ -45,10 +45,10 @@ type peerReach struct {
 	relay    relayBackoff // as a relay for this node
 }
 
-func newReachability(p part[reachHost], distances *latency.Tracker, now time.Time) *reachability {
+func newReachability(p part[reachHost], latencies *latency.Tracker, now time.Time) *reachability {
 	rc := &reachability{
 		part:      p,
-		distances: distances,
+		latencies: latencies,
 		addresses: ownAddresses{base: p.cfg.Addresses},
 		test:      reachTest{started: now},
 		peers:     peerTable[peerReach]{},

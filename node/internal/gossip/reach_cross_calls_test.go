@@ -28,8 +28,8 @@ func TestCallAcrossIPVersionsCountsAsReach(t *testing.T) {
 		laptop.Addresses = []string{"[2001:db8::2]:1"}
 		e := h.connect(laptop)
 		e.Unreachable = true
-		distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
-		rc := newReachability(fakePart[reachHost](h), distances, startTime)
+		latencies := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
+		rc := newReachability(fakePart[reachHost](h), latencies, startTime)
 		rc.relays.announced = c.relays
 		rc.test.failed = &trial{peer: laptop.ID}
 

@@ -35,7 +35,7 @@ func (rc *reachability) noteInbound(now time.Time) { rc.addresses.inbound = inbo
 
 // checkInbound sends the next request of the test, if one is due.
 func (rc *reachability) checkInbound(now time.Time) {
-	check, addresses := &rc.addresses.inbound, rc.host.Contact().Addresses
+	check, addresses := &rc.addresses.inbound, rc.host.MemberRecord().Addresses
 	expectsCalls := rc.mode() == pki.Server && len(rc.host.ActivePeers()) > 0 && len(addresses) > 0 && len(rc.relays.announced) == 0
 	if check.since.IsZero() || !expectsCalls {
 		*check = inboundCheck{since: now}
@@ -67,7 +67,7 @@ func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reaso
 		check.reason = reason
 	}
 	check.address++
-	if check.address < len(rc.host.Contact().Addresses) {
+	if check.address < len(rc.host.MemberRecord().Addresses) {
 		return
 	}
 

@@ -27,9 +27,9 @@ type caller struct {
 
 // A verdict is the result of a caller's attempt to connect to a relay.
 type verdict struct {
-	address string        // at which it succeeded; empty if it failed
-	record  *view.Contact // the relay's at the time
-	expires time.Time     // of a failure
+	address string             // at which it succeeded; empty if it failed
+	record  *view.MemberRecord // the relay's at the time
+	expires time.Time          // of a failure
 }
 
 // A callerSet has bit i set for reachTest.callers[i].
@@ -77,7 +77,7 @@ func (rc *reachability) callersThat(match func(*view.Entry) bool) (set callerSet
 func askable(e *view.Entry) bool { return e.State == view.Alive && !e.Unreachable }
 
 // reachers returns the callers that can connect to a relay, and those that have yet to be asked.
-func (rc *reachability) reachers(now time.Time, relay *view.Contact) (reaching, unasked callerSet) {
+func (rc *reachability) reachers(now time.Time, relay *view.MemberRecord) (reaching, unasked callerSet) {
 	for i, c := range rc.test.callers {
 		e := rc.view.Get(c.id)
 		if e == nil {
@@ -98,7 +98,7 @@ func (rc *reachability) reachers(now time.Time, relay *view.Contact) (reaching, 
 }
 
 // rulesOut reports whether v is a failure that still counts, because the relay has neither restarted nor moved.
-func (v verdict) rulesOut(now time.Time, relay *view.Contact) bool {
+func (v verdict) rulesOut(now time.Time, relay *view.MemberRecord) bool {
 	return now.Before(v.expires) && v.record.Incarnation == relay.Incarnation && slices.Equal(v.record.Addresses, relay.Addresses)
 }
 

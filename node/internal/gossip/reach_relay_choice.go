@@ -41,7 +41,7 @@ func (rc *reachability) chooseRelay(now time.Time) *view.Entry {
 
 	// Drawing from the near ones spreads a site's members over several relays.
 	latency := func(e *view.Entry) time.Duration {
-		return cmp.Or(rc.distances.Estimate(now, e).Distance, time.Hour)
+		return cmp.Or(rc.latencies.Estimate(now, e).RTT, time.Hour)
 	}
 	lowest := latency(slices.MinFunc(best, func(a, b *view.Entry) int { return cmp.Compare(latency(a), latency(b)) }))
 	best = slices.DeleteFunc(best, func(e *view.Entry) bool { return latency(e) > max(2*lowest, lowest+relayLatencySlack) })
@@ -51,13 +51,13 @@ func (rc *reachability) chooseRelay(now time.Time) *view.Entry {
 // mayRelay reports whether a peer is a candidate to relay for this node.
 func (rc *reachability) mayRelay(now time.Time, e *view.Entry) bool {
 	if !e.OffersRelay || e.State != view.Alive || e.Unreachable || rc.relays.find(e.ID) != nil ||
-		now.Before(rc.peers.of(e.ID).relay.next) || !rc.cfg.Relay.allows(e.Contact) {
+		now.Before(rc.peers.of(e.ID).relay.next) || !rc.cfg.Relay.allows(e.MemberRecord) {
 		return false
 	}
 	if !rc.cfg.Relay.auto() {
 		return true
 	}
-	reaching, unasked := rc.reachers(now, e.Contact)
+	reaching, unasked := rc.reachers(now, e.MemberRecord)
 	if now.Before(rc.test.resume) {
 		unasked = 0 // tests of relays are paused after a failure
 	} else if len(e.Relays) > 0 { // some peer cannot reach it, so it is a last resort
@@ -102,7 +102,7 @@ func rankBy(criteria ...bool) (rank int) {
 
 // rankAddresses sorts a relay's addresses: those that callers have reached, public ones, and then the
 // one that this node dialed.
-func rankAddresses(relay *view.Contact, dialed string, reached []string) []string {
+func rankAddresses(relay *view.MemberRecord, dialed string, reached []string) []string {
 	rank := func(address string) int {
 		return rankBy(slices.Contains(reached, address), view.IsPublic(address), address == dialed)
 	}
@@ -141,7 +141,7 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 
 	for _, e := range rc.view.Entries() {
 		state := rc.peers[e.ID]
-		if state != nil && rc.failedAsRelay(now, e.ID, state) && !e.State.Fallen() && rc.cfg.Relay.allows(e.Contact) {
+		if state != nil && rc.failedAsRelay(now, e.ID, state) && !e.State.Fallen() && rc.cfg.Relay.allows(e.MemberRecord) {
 			reasons = append(reasons, e.Name+": "+state.relay.reason)
 		} else if e.OffersRelay && (e.State == view.Dead || e.State == view.Left) && rc.cfg.Relay.auto() {
 			reasons = append(reasons, "relay "+e.Name+" is down")
@@ -172,7 +172,7 @@ func (rc *reachability) failedAsRelay(now time.Time, id pki.ID, state *peerReach
 
 // whyNotNamed returns why the member that an entry of relay.use names cannot be a relay, or "" if it can.
 func (rc *reachability) whyNotNamed(use string) string {
-	if names(use, rc.host.Contact()) {
+	if names(use, rc.host.MemberRecord()) {
 		return "is this node"
 	}
 	switch e := rc.namedRelay(use); {
@@ -188,7 +188,7 @@ func (rc *reachability) whyNotNamed(use string) string {
 
 // namedRelay returns the live peer that an entry of relay.use names, or nil.
 func (rc *reachability) namedRelay(use string) *view.Entry {
-	return lists.Find(rc.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && names(use, e.Contact) })
+	return lists.Find(rc.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && names(use, e.MemberRecord) })
 }
 
 // missingRelays returns the entries of relay.use that the driver should look up beyond the view.
@@ -197,6 +197,6 @@ func (rc *reachability) missingRelays(now time.Time) []string {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(rc.cfg.Relay.Use), func(use string) bool {
-		return rc.namedRelay(use) != nil || names(use, rc.host.Contact())
+		return rc.namedRelay(use) != nil || names(use, rc.host.MemberRecord())
 	})
 }

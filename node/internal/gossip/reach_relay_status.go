@@ -94,7 +94,7 @@ func (rc *reachability) seemsHidden() bool {
 		return true
 	}
 	observed := rc.observedHosts()
-	return len(observed) > 0 && !slices.ContainsFunc(rc.host.Contact().Addresses, func(address string) bool {
+	return len(observed) > 0 && !slices.ContainsFunc(rc.host.MemberRecord().Addresses, func(address string) bool {
 		ip, isIP := ipOf(address)
 		return !isIP || slices.Contains(observed, ip.String())
 	})

@@ -71,18 +71,18 @@ func (rc *reachability) relaysOf(id pki.ID) []view.Relay {
 }
 
 // addEdge records that a member has taken this node as its relay. It reports whether to pin that member.
-func (rc *reachability) addEdge(edge *view.Contact) (pin bool) {
+func (rc *reachability) addEdge(edge *view.MemberRecord) (pin bool) {
 	rc.removeEdge(edge.ID)
 	rc.relays.edges = append(rc.relays.edges, edge)
 	return len(rc.relays.edges) <= maxPinnedEdges
 }
 
 func (rc *reachability) removeEdge(id pki.ID) {
-	rc.relays.edges = slices.DeleteFunc(rc.relays.edges, func(c *view.Contact) bool { return c.ID == id })
+	rc.relays.edges = slices.DeleteFunc(rc.relays.edges, func(c *view.MemberRecord) bool { return c.ID == id })
 }
 
 // duePins returns this node's relays and its first edges, if it is time to pin them in a partial view again.
-func (rc *reachability) duePins(now time.Time) []*view.Contact {
+func (rc *reachability) duePins(now time.Time) []*view.MemberRecord {
 	if now.Before(rc.relays.nextPin) || rc.host.Whole(now) {
 		return nil
 	}
@@ -99,13 +99,13 @@ func (rc *reachability) relayName(address string) string {
 }
 
 // liveRelay returns the member record of the running relay at an address, or nil if the view has none.
-func (rc *reachability) liveRelay(address string) *view.Contact {
-	if slices.Contains(rc.host.Contact().Addresses, address) {
-		return rc.host.Contact()
+func (rc *reachability) liveRelay(address string) *view.MemberRecord {
+	if slices.Contains(rc.host.MemberRecord().Addresses, address) {
+		return rc.host.MemberRecord()
 	}
 	for _, e := range rc.view.Entries() {
 		if e.OffersRelay && !e.State.Fallen() && slices.Contains(e.Addresses, address) {
-			return e.Contact
+			return e.MemberRecord
 		}
 	}
 	return nil

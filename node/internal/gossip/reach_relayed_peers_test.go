@@ -19,9 +19,9 @@ func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
 	// The peer's previous member record had a relay, and its current one has none.
 	a.reach.relaysChanged(nw.now, e, []view.Relay{{Address: "relay:1"}})
 	for _, reachable := range []bool{false, true} {
-		record := *e.Contact
+		record := *e.MemberRecord
 		record.OffersRelay = reachable // a peer shows that it is reachable by offering to relay
-		e.Contact = &record
+		e.MemberRecord = &record
 		if a.reach.relayed(nw.now.Add(time.Hour), peer) == reachable {
 			t.Errorf("peer is reachable: %t; relayed: got %t, want %t", reachable, reachable, !reachable)
 		}
@@ -48,10 +48,10 @@ func TestPeerMayLackARelay(t *testing.T) {
 	check("the same peer later", relaySearch, false)
 
 	// Replace both member records, so that peer lists relay as its relay.
-	edge, offer := *peer.Contact, *relay.Contact
+	edge, offer := *peer.MemberRecord, *relay.MemberRecord
 	edge.Relays = []view.Relay{{Address: relay.Addresses[0]}}
 	offer.OffersRelay = true
-	peer.Contact, relay.Contact = &edge, &offer
+	peer.MemberRecord, relay.MemberRecord = &edge, &offer
 	check("a peer whose relay runs", 0, false)
 	a.view.Convict(nw.now, relay.ID, "silent")
 	check("a peer that still lists its dead relay", relayMemory, true)

@@ -40,12 +40,12 @@ type RelaySettings struct {
 func (s RelaySettings) auto() bool { return len(s.Use) == 1 && s.Use[0] == relayAuto }
 
 // allows reports whether the settings permit the owner of c as a relay. A relay needs an address.
-func (s RelaySettings) allows(c *view.Contact) bool {
+func (s RelaySettings) allows(c *view.MemberRecord) bool {
 	return len(c.Addresses) > 0 && (s.auto() || slices.ContainsFunc(s.Use, func(use string) bool { return names(use, c) }))
 }
 
 // names reports whether an entry of relay.use names the owner of c, by its name or its ID.
-func names(use string, c *view.Contact) bool { return use == c.Name || use == c.ID.String() }
+func names(use string, c *view.MemberRecord) bool { return use == c.Name || use == c.ID.String() }
 
 // relays holds the relays of this node, and the edges that it relays for.
 type relays struct {
@@ -60,13 +60,13 @@ type relays struct {
 
 	inheritedUntil time.Time // see inherited
 
-	edges   []*view.Contact
+	edges   []*view.MemberRecord
 	nextPin time.Time
 }
 
 // A relayLink is a relay that this node uses, is connecting to, or is having its callers test.
 type relayLink struct {
-	record *view.Contact
+	record *view.MemberRecord
 	trial  *trial // the latest test by a caller
 	chosen bool   // it has passed a test, or is named in relay.use
 	asked  time.Time
@@ -77,7 +77,7 @@ type relayLink struct {
 
 // A lostRelay is one that worked, and then failed.
 type lostRelay struct {
-	record *view.Contact
+	record *view.MemberRecord
 	at     time.Time
 }
 
@@ -114,8 +114,8 @@ func (r *relays) chosen() []*relayLink {
 }
 
 // wantedRelays returns the relays to which the driver should keep a stream open. See [Machine.WantedRelays].
-func (rc *reachability) wantedRelays() []*view.Contact {
-	return lists.Map(rc.relays.chosen(), func(l *relayLink) *view.Contact { return l.record })
+func (rc *reachability) wantedRelays() []*view.MemberRecord {
+	return lists.Map(rc.relays.chosen(), func(l *relayLink) *view.MemberRecord { return l.record })
 }
 
 // relayUp records that a relay has accepted this node, or that the state of its stream has changed.
@@ -182,7 +182,7 @@ func (rc *reachability) dropRelay(now time.Time, l *relayLink, reason string) {
 	}
 }
 
-func (r *relays) noteLoss(now time.Time, relay *view.Contact) {
+func (r *relays) noteLoss(now time.Time, relay *view.MemberRecord) {
 	others := slices.DeleteFunc(r.lost, func(lost lostRelay) bool { return lost.record.ID == relay.ID })
 	r.lost = slices.Insert(others[:min(len(others), MaxRelays-1)], 0, lostRelay{relay, now})
 }
@@ -201,7 +201,7 @@ func (rc *reachability) lastRelayMayReturn(now time.Time) bool {
 		return false
 	}
 	e := rc.view.Get(rc.relays.lost[0].record.ID)
-	return e != nil && e.OffersRelay && e.State != view.Evicted && rc.cfg.Relay.allows(e.Contact)
+	return e != nil && e.OffersRelay && e.State != view.Evicted && rc.cfg.Relay.allows(e.MemberRecord)
 }
 
 // wantRelays returns how many relays this node should have.
@@ -246,7 +246,7 @@ func (rc *reachability) tendRelays(now time.Time) {
 		if e == nil {
 			break
 		}
-		rc.relays.links = append(rc.relays.links, &relayLink{record: e.Contact, asked: now})
+		rc.relays.links = append(rc.relays.links, &relayLink{record: e.MemberRecord, asked: now})
 	}
 
 	for _, l := range rc.relays.links {
@@ -288,7 +288,7 @@ func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string,
 		return "", false
 	case e == nil:
 		return "it is no longer listed", true
-	case !rc.cfg.Relay.allows(e.Contact):
+	case !rc.cfg.Relay.allows(e.MemberRecord):
 		return "", true
 	case e.State == view.Evicted:
 		return "it was evicted", true
@@ -299,8 +299,8 @@ func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string,
 	case e.State == view.Dead && (len(rc.relays.working()) < MaxRelays || now.Sub(e.Since) >= relayGrace):
 		return "it is dead", true
 	default:
-		rc.effects.Relays = rc.effects.Relays || e.Contact != l.record
-		l.record = e.Contact
+		rc.effects.Relays = rc.effects.Relays || e.MemberRecord != l.record
+		l.record = e.MemberRecord
 		reaching, unasked := rc.reachers(now, l.record)
 		return "", !l.chosen && rc.cfg.Relay.auto() && !rc.improves(now, reaching|unasked)
 	}

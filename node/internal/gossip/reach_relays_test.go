@@ -174,7 +174,7 @@ func TestEvidenceForRelays(t *testing.T) {
 	}
 	b.runReachTest(failsAt("nobody"))
 	expectRelays("after enough good tests", false)
-	if !b.Contact().OffersRelay {
+	if !b.MemberRecord().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
 
@@ -203,7 +203,7 @@ func TestRelayAddresses(t *testing.T) {
 	} {
 		// The node has one caller, which has reached the relay at c.reached. The relay has the zero ID.
 		rc := reachability{test: reachTest{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
-		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
+		l := &relayLink{record: &view.MemberRecord{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
 		if got := strings.Join(rc.relayAddresses(l), " "); got != c.want {
 			t.Errorf("relay at %q, dialed at %q and reached at %q: got %q, want %q", c.all, c.dialed, c.reached, got, c.want)
 		}
@@ -237,7 +237,7 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 	records := map[uint64]bool{}
 	for i := range 600 {
 		b.RelayUp(startTime.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
-		records[b.Contact().Sequence] = true
+		records[b.MemberRecord().Sequence] = true
 	}
 	// Throttling is announced for at least relayGrace (10 s). That allows two changes in each of six such periods, in
 	// addition to the first record.
@@ -252,13 +252,13 @@ func TestRelayThatKeepsFailing(t *testing.T) {
 	records := map[uint64]bool{}
 	for now := startTime; now.Before(startTime.Add(time.Minute)); {
 		b.RelayUp(now, relay, RelayState{})
-		records[b.Contact().Sequence] = true
-		if len(b.Contact().Relays) == 0 {
+		records[b.MemberRecord().Sequence] = true
+		if len(b.MemberRecord().Relays) == 0 {
 			t.Fatalf("after %s, the relay works but is not announced", now.Sub(startTime))
 		}
 
 		b.RelayDown(now, relay, "it is shutting down", false)
-		records[b.Contact().Sequence] = true
+		records[b.MemberRecord().Sequence] = true
 		now = now.Add(2 * firstRetry)
 		b.reach.tendRelays(now)
 		if len(b.WantedRelays()) == 0 {
@@ -272,7 +272,7 @@ func TestRelayThatKeepsFailing(t *testing.T) {
 	b.RelayDown(startTime.Add(time.Minute), relay, "timeout", false)
 	b.reach.relays.links = nil
 	b.reach.announceRelays(startTime.Add(time.Minute + relayGrace))
-	if got := b.Contact().Relays; len(got) > 0 {
+	if got := b.MemberRecord().Relays; len(got) > 0 {
 		t.Errorf("the member record still lists %v after the last failure", got)
 	}
 }
@@ -290,7 +290,7 @@ func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 	b.Effects()
 	b.keepDirectPeers(startTime)
 	for _, s := range b.Effects().Sends {
-		b.Reply(startTime, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
+		b.Reply(startTime, s.Call, JoinResponse{MemberRecord: direct.MemberRecord, Active: true})
 	}
 	if !b.Active(direct.ID) || len(b.active.ids) != MaxActive {
 		t.Errorf("the direct peer is active: %t, among %d active peers; want true and %d",
@@ -325,7 +325,7 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 
 		// In both cases, the peer is declared dead eventually.
 		nw.advance(10 * time.Second)
-		i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead })
+		i := slices.IndexFunc(a.events, func(n Event) bool { return n.Kind == KindDead })
 		if i < 0 || strings.Contains(a.events[i].Detail, "refused") != wantDead {
 			t.Errorf("%s after it had a relay: got the events %v, want a dead event that mentions a refusal: %t",
 				since, a.events, wantDead)
@@ -353,15 +353,15 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	nw := convergedNetwork(t, 1, 2, time.Second)
 	acceptor := nw.nodes[0]
 	vm := nw.addNode("vm", acceptor, pki.Server) // it knows no address
-	record := vm.Contact()
+	record := vm.MemberRecord()
 	vm.kill()
 	// A response without a heartbeat is that of a joining node that is about to exit.
-	acceptor.step(func() { acceptor.Meet(nw.now, record, JoinResponse{Contact: record}) })
+	acceptor.step(func() { acceptor.Meet(nw.now, record, JoinResponse{MemberRecord: record}) })
 	nw.advance(time.Minute)
 	if acceptor.Held(record.ID) != nil {
 		t.Error("the node is listed before it has started")
 	}
-	if len(acceptor.Reserve()) != 1 { // only the other server
+	if len(acceptor.AddressCache()) != 1 { // only the other server
 		t.Error("the node is cached, so a lone acceptor would count itself as isolated")
 	}
 	vm.start()
@@ -375,7 +375,7 @@ func TestSeedDialsDoNotHideACutOffCaller(t *testing.T) {
 	b.runReachTest(failsAt("nobody"))
 	now := startTime.Add(reachConfirm + time.Second) // by now, a new active peer should have called
 	vm := b.peers["vm"]
-	b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact})
+	b.Receive(now, vm.ID, JoinRequest{MemberRecord: vm.MemberRecord})
 	if !b.reach.findDoubter(now) {
 		t.Error("the peer is not asked to test the node's addresses")
 	}

@@ -14,12 +14,12 @@ import (
 //
 // Its JSON encoding passes between releases. The driver encodes the member records, because it must verify them again.
 type Reach struct {
-	Configured []string        `json:"configured"` // the addresses from the settings
-	Addresses  []string        `json:"addresses"`  // those and the observed ones
-	Relays     []*view.Contact `json:"-"`
-	Announced  []view.Relay    `json:"announced"`
-	Offered    bool            `json:"offered"`
-	Servers    []*view.Contact `json:"-"` // those that list a client-mode member, and expect its calls
+	Configured []string             `json:"configured"` // the addresses from the settings
+	Addresses  []string             `json:"addresses"`  // those and the observed ones
+	Relays     []*view.MemberRecord `json:"-"`
+	Announced  []view.Relay         `json:"announced"`
+	Offered    bool                 `json:"offered"`
+	Servers    []*view.MemberRecord `json:"-"` // those that list a client-mode member, and expect its calls
 
 	// The latest test that a peer has failed. CutOff is zero if all peers could connect.
 	CutOff     pki.ID        `json:"cut_off,omitzero"`
@@ -32,7 +32,7 @@ type Reach struct {
 func (rc *reachability) current() *Reach {
 	r := &Reach{
 		Configured: rc.addresses.base, Addresses: rc.cfg.Addresses, Announced: rc.relays.announced, Offered: rc.relays.offered,
-		Relays: lists.Map(rc.relays.working(), func(l *relayLink) *view.Contact { return l.record }),
+		Relays: lists.Map(rc.relays.working(), func(l *relayLink) *view.MemberRecord { return l.record }),
 	}
 	if t := rc.test.failed; t != nil {
 		r.CutOff = t.peer
@@ -58,7 +58,7 @@ func (rc *reachability) inherit(now time.Time, r *Reach) {
 	}
 	rc.relays.offered = rc.cfg.Relay.Offer && (r.Offered || rc.offersRelay())
 
-	isUnwanted := func(relay *view.Contact) bool { return !rc.cfg.Relay.allows(relay) || relay.OldRelease() }
+	isUnwanted := func(relay *view.MemberRecord) bool { return !rc.cfg.Relay.allows(relay) || relay.OldRelease() }
 	if slices.ContainsFunc(r.Relays, isUnwanted) {
 		return
 	}

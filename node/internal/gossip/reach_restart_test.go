@@ -23,7 +23,7 @@ func newRelayedBench(t *testing.T) bench {
 	for _, relay := range b.WantedRelays() {
 		b.RelayUp(startTime, relay.ID, RelayState{Dialed: relay.Addresses[0]})
 	}
-	if c := b.Contact(); len(c.Addresses) != 2 || len(c.Relays) != 2 {
+	if c := b.MemberRecord(); len(c.Addresses) != 2 || len(c.Relays) != 2 {
 		t.Fatalf("got the addresses %q and the relays %v, want two of each", c.Addresses, c.Relays)
 	}
 	return b
@@ -45,11 +45,11 @@ func (b bench) restarted(change func(*Settings)) *Machine {
 // for relayGrace.
 func TestRestartedNodeKeepsItsPaths(t *testing.T) {
 	b := newRelayedBench(t)
-	before := b.Contact()
+	before := b.MemberRecord()
 	m := b.restarted(func(*Settings) {})
 	wantSamePaths := func(since time.Duration) {
 		t.Helper()
-		c := m.Contact()
+		c := m.MemberRecord()
 		samePaths := slices.Equal(c.Addresses, before.Addresses) && slices.Equal(c.Relays, before.Relays)
 		if !samePaths || c.OffersRelay != before.OffersRelay || !slices.Equal(m.WantedRelays(), b.WantedRelays()) {
 			t.Fatalf("after %s: got %q, %v and %d wanted relays, want %q, %v and 2",
@@ -70,7 +70,7 @@ func TestRestartedNodeKeepsItsPaths(t *testing.T) {
 	for since := relayGrace; since < 2*relayGrace; since += checkInterval {
 		m.Advance(startTime.Add(since))
 	}
-	if relays := m.Contact().Relays; len(relays) > 0 || len(m.WantedRelays()) > 0 {
+	if relays := m.MemberRecord().Relays; len(relays) > 0 || len(m.WantedRelays()) > 0 {
 		t.Errorf("got the relays %v long after the restart, want none that the view lacks", relays)
 	}
 }
@@ -88,7 +88,7 @@ func TestChangedSettingsDropThePreviousPaths(t *testing.T) {
 		"another relay":   {func(s *Settings) { s.Relay.Use = []string{"a", "c"} }, both, 0},
 	} {
 		m := newRelayedBench(t).restarted(c.change)
-		if got := m.Contact(); !slices.Equal(got.Addresses, c.addresses) || len(got.Relays) != c.relays || len(m.WantedRelays()) != c.relays {
+		if got := m.MemberRecord(); !slices.Equal(got.Addresses, c.addresses) || len(got.Relays) != c.relays || len(m.WantedRelays()) != c.relays {
 			t.Errorf("%s: got %q, %v and %d wanted relays, want %q and %d relays",
 				name, got.Addresses, got.Relays, len(m.WantedRelays()), c.addresses, c.relays)
 		}

@@ -17,8 +17,8 @@ func TestFailedReachTestLeadsToARelay(t *testing.T) {
 	relay.Addresses = []string{"198.51.100.1:1"}
 	relay.OffersRelay = true
 	h.connect(relay)
-	distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
-	rc := newReachability(fakePart[reachHost](h), distances, startTime)
+	latencies := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
+	rc := newReachability(fakePart[reachHost](h), latencies, startTime)
 
 	// The first round only schedules the test.
 	now := startTime.Add(time.Second)
@@ -29,7 +29,7 @@ func TestFailedReachTestLeadsToARelay(t *testing.T) {
 			rc.dialedBack(now, c, ReachResponse{Error: "timeout"})
 		}
 	}
-	if got := rc.wantedRelays(); !slices.Equal(got, []*view.Contact{relay}) {
+	if got := rc.wantedRelays(); !slices.Equal(got, []*view.MemberRecord{relay}) {
 		t.Fatalf("wanted relays after the failed test: got %v, want the peer", got)
 	}
 	if len(rc.requests) > 0 {
@@ -69,8 +69,8 @@ func TestQuietMemberRetestsRarely(t *testing.T) {
 		peer := h.admit("peer", h.record)
 		peer.Addresses = []string{"198.51.100.1:1"}
 		h.connect(peer)
-		distances := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
-		rc := newReachability(fakePart[reachHost](h), distances, startTime)
+		latencies := latency.NewTracker(latency.TrackerConfig{View: h.view, Random: h.cfg.Random, Scratch: &latency.TrackerScratch{}}, startTime)
+		rc := newReachability(fakePart[reachHost](h), latencies, startTime)
 		rc.observe(peer.ID, "198.51.100.2")
 
 		requests := map[string]int{} // by address

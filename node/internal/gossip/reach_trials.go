@@ -58,10 +58,10 @@ type reachTest struct {
 type trial struct {
 	peer     pki.ID
 	name     string
-	relay    *view.Contact // nil for this node
-	doubted  bool          // the peer seemed unable to connect
-	queue    []string      // addresses that are still to be tried
-	open     int           // requests in flight
+	relay    *view.MemberRecord // nil for this node
+	doubted  bool               // the peer seemed unable to connect
+	queue    []string           // addresses that are still to be tried
+	open     int                // requests in flight
 	failures []DialFailure
 	reached  bool
 	unclear  bool // a request went unanswered, which is no evidence
@@ -118,7 +118,7 @@ func (rc *reachability) testReach(now time.Time) {
 	case test.next.IsZero():
 		test.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
-	case test.addresses != nil && !slices.Equal(test.addresses, rc.host.Contact().Addresses):
+	case test.addresses != nil && !slices.Equal(test.addresses, rc.host.MemberRecord().Addresses):
 		test.routine = false // the addresses have changed, so a full test starts at once
 	case test.decided && now.Sub(test.doubted) >= test.doubtSpacing() && rc.findDoubter(now):
 		test.doubted = now
@@ -126,7 +126,7 @@ func (rc *reachability) testReach(now time.Time) {
 		return
 	}
 
-	test.addresses = rc.host.Contact().Addresses
+	test.addresses = rc.host.MemberRecord().Addresses
 	for _, e := range rc.chooseTesters(now) {
 		test.trials = append(test.trials, rc.beginTrial(now, e))
 	}
@@ -137,7 +137,7 @@ func (rc *reachability) testReach(now time.Time) {
 // retestPause returns how long to wait before repeating a test of this node's addresses when nothing suggests a new
 // result. That is the usual pause, or longer on a quiet node, because behind NAT the tests fail forever.
 func (rc *reachability) retestPause(usual time.Duration) time.Duration {
-	return max(usual, quietRounds*rc.host.Contact().QuietPace())
+	return max(usual, quietRounds*rc.host.MemberRecord().QuietPace())
 }
 
 // doubtSpacing returns the least time between two tests that peers cause. It is shorter after a start,
@@ -159,7 +159,7 @@ func (rc *reachability) findDoubter(now time.Time) bool {
 		overdue := now.Sub(latest(p.called, p.linked)) > limit
 		e := rc.view.Get(id)
 		peerIsQuiet := e != nil && e.QuietPace() > 0
-		callsRarely := peerIsQuiet || rc.host.Contact().QuietPace() > 0
+		callsRarely := peerIsQuiet || rc.host.MemberRecord().QuietPace() > 0
 		if overdue && now.Sub(p.tested) >= reachEvery && !callsRarely {
 			rc.doubtReach(id)
 		}
@@ -189,7 +189,7 @@ func relaysFor(e, edge *view.Entry) bool {
 
 // testsReach reports whether the result of a test would matter to this node.
 func (rc *reachability) testsReach() bool {
-	return rc.mode() == pki.Server && len(rc.host.Contact().Addresses) > 0 && (rc.cfg.Relay.Offer || len(rc.cfg.Relay.Use) > 0)
+	return rc.mode() == pki.Server && len(rc.host.MemberRecord().Addresses) > 0 && (rc.cfg.Relay.Offer || len(rc.cfg.Relay.Use) > 0)
 }
 
 // chooseTesters selects the peers to ask: the one that is most likely to fail, and one elsewhere.
@@ -232,7 +232,7 @@ func (rc *reachability) secondTester(now time.Time, first *view.Entry, others []
 	direct := func(e *view.Entry) bool {
 		return e != first && e.Server() && e.State == view.Alive && !e.Unreachable && len(e.Relays) == 0 && !rc.otherFamily(e)
 	}
-	paths := rc.distances.Paths(now)
+	paths := rc.latencies.Paths(now)
 	elsewhere := func(e *view.Entry) bool { return direct(e) && paths[e.ID].Group != paths[first.ID].Group }
 	if e := cmp.Or(lists.Find(others, elsewhere), lists.Find(others, direct)); e != nil {
 		return e
@@ -269,7 +269,7 @@ func (rc *reachability) mayTest(e *view.Entry) bool {
 
 // otherFamily reports whether a peer and this node advertise no IP version in common.
 func (rc *reachability) otherFamily(e *view.Entry) bool {
-	return len(e.Addresses) > 0 && len(rc.host.Contact().Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(rc.host.Contact().Addresses) == 0
+	return len(e.Addresses) > 0 && len(rc.host.MemberRecord().Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(rc.host.MemberRecord().Addresses) == 0
 }
 
 // otherFamilyPeer returns an alive peer that has no IP version in common with this node, or nil.
@@ -364,7 +364,7 @@ func (rc *reachability) concludeReach(now time.Time) {
 	}
 
 	switch {
-	case !slices.Equal(test.addresses, rc.host.Contact().Addresses): // the next round tests the new ones
+	case !slices.Equal(test.addresses, rc.host.MemberRecord().Addresses): // the next round tests the new ones
 	case test.routine && !reached: // one peer is not enough, so a full test follows at once
 		test.routine = false
 		test.next = now

@@ -12,7 +12,7 @@ import (
 // permits the request.
 func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
-	m.NoteContact(now)
+	m.NoteHeard(now)
 	m.detector.Heard(now, from)
 	m.calledBy(now, from, req)
 
@@ -25,10 +25,10 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		m.records.takeRecords(now, from, req.Records, req.Hashes)
 		m.leaves.fallBack(now, req.FullLeaves)
 		m.leaves.takeNotices(now, from, req.LeaveNotices)
-		m.learnAll(now, from, req.Contacts)
-		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
+		m.learnAll(now, from, req.MemberRecords)
+		m.applyHeartbeats(now, from, false, req.Heartbeats, nil, req.MemberRecords)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
-			for _, c := range req.Contacts {
+			for _, c := range req.MemberRecords {
 				m.takeSighting(now, c.ID)
 			}
 		}
@@ -65,7 +65,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	}
 	delete(m.calls, id)
 
-	m.NoteContact(now)
+	m.NoteHeard(now)
 	m.renewal.accepted = true
 	m.records.clearRejection(now, c.to)
 	m.detector.HeardAnswer(now, c.to, c.begun)
@@ -96,7 +96,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case HintResponse:
 		m.hinted(now, c, c.req.(HintRequest), resp)
 	case PingResponse:
-		m.distances.Answered(now, c.to, resp.RTTs)
+		m.latencies.Answered(now, c.to, resp.RTTs)
 	case ReachResponse:
 		m.reach.dialedBack(now, c, resp)
 	}
@@ -129,7 +129,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		m.reach.reachUnanswered(now, c, req.Address)
 		return
 	case PingRequest:
-		m.distances.Answered(now, c.to, nil)
+		m.latencies.Answered(now, c.to, nil)
 	case PushRequest:
 		defer m.retryAnnounce(now, c, req)
 	case PullRequest:
@@ -176,8 +176,8 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 // retryAnnounce repeats, once, a failed push of this node's member record to an active peer. If the
 // connection came from an address that is gone, the peer cannot learn the new one otherwise.
 func (m *Machine) retryAnnounce(now time.Time, c *call, req PushRequest) {
-	if !c.again && !m.left && m.Active(c.to) && slices.Contains(req.Contacts, m.ownRecord) {
-		m.send(now, c.to, PushRequest{Contacts: []*view.Contact{m.ownRecord}}).again = true
+	if !c.again && !m.left && m.Active(c.to) && slices.Contains(req.MemberRecords, m.ownRecord) {
+		m.send(now, c.to, PushRequest{MemberRecords: []*view.MemberRecord{m.ownRecord}}).again = true
 	}
 }
 
@@ -185,7 +185,7 @@ func (m *Machine) retryAnnounce(now time.Time, c *call, req PushRequest) {
 func (m *Machine) reached(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Unreachable {
 		e.Unreachable = false
-		m.distances.PeersChanged()
+		m.latencies.PeersChanged()
 		m.emit(KindReachable, Info, id, "connection restored")
 		m.resumeLink(now, e)
 	}
@@ -206,7 +206,7 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 		e.Unreachable = true
 		e.UnreachedAt = now
 		m.unreachable = true
-		m.distances.PeersChanged()
+		m.latencies.PeersChanged()
 		m.emit(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
 		if m.reach.otherFamily(e) {
 			m.reach.doubtReach(id)

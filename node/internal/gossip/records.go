@@ -17,7 +17,7 @@ type recordsHost interface {
 	checkSoon(now time.Time)
 	tryExchange(now time.Time, id pki.ID) bool
 	postponesCall(now time.Time, id pki.ID) bool
-	enforceRulings(now time.Time) // on the view
+	enforceRevocations(now time.Time) // on the view
 }
 
 // signedRecords is the part that holds the tables of signed records and keeps them in sync with peers. It
@@ -26,12 +26,12 @@ type signedRecords struct {
 	part[recordsHost]
 	absent *absentMembers // knows the chains of members outside the view, and records those that this node admits
 
-	tables     [NumRecordKinds]recordTable // the operations on the five below
-	tokens     *records.NominationTable
-	rulings    *records.RevocationTable
-	revoked    revoked
-	broadcasts broadcastState
-	grants     grants
+	tables      [NumRecordKinds]recordTable // the operations on the five below
+	tokens      *records.NominationTable
+	revocations *records.RevocationTable
+	revoked     revoked
+	broadcasts  broadcastState
+	grants      grants
 
 	peers          peerTable[[NumRecordKinds]pullState]
 	staged         staging
@@ -45,16 +45,16 @@ type signedRecords struct {
 // records, which absent only reads.
 func newSignedRecords(p part[recordsHost], table *records.RevocationTable, absent *absentMembers, now time.Time, saved Saved) *signedRecords {
 	sr := &signedRecords{
-		part:      p,
-		absent:    absent,
-		rulings:   table,
-		revoked:   newRevoked(now, saved.Revocations),
-		grants:    grants{GrantTable: records.NewGrantTable(p.cfg.Identity.Key(), table, saved.Grants)},
-		peers:     peerTable[[NumRecordKinds]pullState]{},
-		unoffered: map[*call]Records{},
+		part:        p,
+		absent:      absent,
+		revocations: table,
+		revoked:     newRevoked(now, saved.CertRevocations),
+		grants:      grants{GrantTable: records.NewGrantTable(p.cfg.Identity.Key(), table, saved.Grants)},
+		peers:       peerTable[[NumRecordKinds]pullState]{},
+		unoffered:   map[*call]Records{},
 	}
 	sr.tokens = sr.newTokens(now, saved)
-	sr.rulings.Limit = p.cfg.TableLimit
+	sr.revocations.Limit = p.cfg.TableLimit
 	sr.grants.Limit = p.cfg.TableLimit
 	sr.effects.Roles = true
 	sr.startCatchUp(now, saved.CaughtUpAt)

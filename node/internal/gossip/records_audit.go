@@ -35,7 +35,7 @@ func (sr *signedRecords) audit(kind Kind, action, member string, signer pki.Chai
 		by = []any{"signer", id.String(), "signer_name", name}
 	}
 	by = append(by, "signed", time.UnixMilli(int64(version)).UTC().Format(time.RFC3339)) //nolint:gosec // only displayed
-	sr.host.emitEvent(Notice{Kind: kind, Severity: Info, Detail: action, Record: &records.Audit{
+	sr.host.emitEvent(Event{Kind: kind, Severity: Info, Detail: action, Record: &records.Audit{
 		Signer: id, Subject: member, Trusted: signer.IsZero() || id == sr.id, Attrs: append(attrs, by...),
 	}})
 }

@@ -99,7 +99,7 @@ func (sr *signedRecords) broadcast(now time.Time, name string, payload []byte) e
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	b := pki.Broadcast{Sender: sr.cfg.Identity.Key(), Number: number, Name: pki.DecodeMessageName(name), Payload: payload}
-	signed, err := b.Seal(sr.cfg.Identity, sr.cfg.Genesis.Network())
+	signed, err := b.Sign(sr.cfg.Identity, sr.cfg.Genesis.Network())
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (sr *signedRecords) deliver(now time.Time, list []records.SignedBroadcast) 
 			continue
 		}
 		sender := b.Chain
-		n := Notice{
+		n := Event{
 			Kind: KindBroadcast, Severity: Info, Peer: b.Sender.ID(), Detail: b.Name + ", " + counted(len(b.Payload), "byte"),
 			Broadcast: b.Name, Payload: string(b.Payload), Number: b.Number, Sender: &sender,
 		}

@@ -28,7 +28,7 @@ func (tn *testNode) deliveredBroadcasts() (names []string) {
 func TestBroadcastOfACutOffClient(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	client := nw.addNode("client", a, pki.Client)
-	client.step(func() { client.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+	client.step(func() { client.Introduce(nw.now, a.ID(), []*view.MemberRecord{a.MemberRecord()}) })
 	nw.advance(10 * time.Second)
 	nw.partitioned = func(x, y *testNode) bool { return x == client || y == client }
 	client.step(func() {
@@ -126,11 +126,11 @@ func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 	countPulled := func() int {
 		return len(a.Receive(nw.now, late.ID(), PullRequest{Kind: Broadcasts}).(PullResponse).Broadcasts)
 	}
-	a.planAndRule(RuleRequest{Peer: thief.ID()})
+	a.planAndSign(RevocationRequest{Peer: thief.ID()})
 	if countPulled() != 0 {
 		t.Error("the broadcast is passed on after its sender was evicted")
 	}
-	a.planAndRule(RuleRequest{Peer: thief.ID(), Vouch: true})
+	a.planAndSign(RevocationRequest{Peer: thief.ID(), Vouch: true})
 	if countPulled() != 1 {
 		t.Error("the broadcast is not passed on after its sender was reinstated")
 	}
@@ -145,7 +145,7 @@ func TestRelayedBroadcastOfEvictedSenderIsDropped(t *testing.T) {
 	if err := thief.Broadcast(nw.now, "deploy", nil); err != nil {
 		t.Fatal(err)
 	}
-	a.planAndRule(RuleRequest{Peer: thief.ID()})
+	a.planAndSign(RevocationRequest{Peer: thief.ID()})
 	push := PushRequest{Records: Records{Broadcasts: thief.records.broadcasts.Missing(nil, thief.cfg.Random)}}
 	a.step(func() { a.Receive(nw.now, relay.ID(), push) })
 	if got := a.deliveredBroadcasts(); len(got) > 0 {
@@ -224,7 +224,7 @@ func TestRestartRevivesNoBroadcast(t *testing.T) {
 		sender.step(func() { testutil.NoError(t, sender.Broadcast(nw.now, "deploy", nil)) })
 	}
 	nw.advance(10 * time.Second)
-	a.planAndRule(RuleRequest{Peer: thief.ID()})
+	a.planAndSign(RevocationRequest{Peer: thief.ID()})
 	offeredAfter := func(downtime time.Duration) []records.SignedBroadcast {
 		a.kill()
 		nw.advance(downtime)

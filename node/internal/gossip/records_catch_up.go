@@ -61,7 +61,7 @@ type catchUp struct {
 	brief bool
 
 	// On the wall clock, which also advances while the host sleeps.
-	lastContact, lastTurn time.Time
+	lastHeard, lastTurn time.Time
 }
 
 // An awaitedPeer is a peer that a returning node waits for.
@@ -146,20 +146,20 @@ func (sr *signedRecords) noteTurn(now time.Time) {
 	if wall.Sub(c.lastTurn) > records.SuspendedAfter && !sr.host.hasLeft() {
 		sr.beginCatchUp(now)
 		c.resumed = now
-		c.lastContact = wall
+		c.lastHeard = wall
 	}
 	c.lastTurn = wall
 }
 
-// noteContact records a request or response from a peer.
-func (sr *signedRecords) noteContact(now time.Time) {
+// noteHeard records a request or response from a peer.
+func (sr *signedRecords) noteHeard(now time.Time) {
 	sr.noteTurn(now)
 	c := &sr.catchUp
 	wall := now.Round(0) // as in noteTurn
 	if c.cutOff(now) {
 		sr.beginCatchUp(now)
 	}
-	c.lastContact = wall
+	c.lastHeard = wall
 	if c.deadline.IsZero() {
 		c.deadline = now.Add(catchUpLimit)
 	}
@@ -167,7 +167,7 @@ func (sr *signedRecords) noteContact(now time.Time) {
 
 // cutOff reports whether the node has been without contact for so long that the next one begins a catch-up.
 func (c *catchUp) cutOff(now time.Time) bool {
-	return !c.lastContact.IsZero() && now.Round(0).Sub(c.lastContact) > awayAfter
+	return !c.lastHeard.IsZero() && now.Round(0).Sub(c.lastHeard) > awayAfter
 }
 
 // returning reports whether this node may have missed access records, and so is no witness for its peers.

@@ -131,7 +131,7 @@ func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
 		if evictedWhileStopped {
 			provider.kill()
 		}
-		root.planAndRule(RuleRequest{Peer: evicted})
+		root.planAndSign(RevocationRequest{Peer: evicted})
 		nw.advance(100 * time.Millisecond)
 		provider.kill()
 		provider.start()
@@ -159,7 +159,7 @@ func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
 
 // warnedOfStaleGrants reports whether the node has warned that it stopped waiting for its peers.
 func (tn *testNode) warnedOfStaleGrants() bool {
-	return slices.ContainsFunc(tn.events, func(n Notice) bool { return strings.HasPrefix(n.Detail, "synchronized grants with only") })
+	return slices.ContainsFunc(tn.events, func(n Event) bool { return strings.HasPrefix(n.Detail, "synchronized grants with only") })
 }
 
 // restartTogether stops all the nodes, and then starts them at the same moment.
@@ -293,7 +293,7 @@ func TestServersThatWereAwayTogetherHoldBroadcasts(t *testing.T) {
 	nw := convergedNetwork(t, 1, 5, 10*time.Second)
 	root, away, evicted := nw.nodes[0], nw.nodes[1:], nw.nodes[4]
 	endAbsence := absences["stopped"](away)
-	root.planAndRule(RuleRequest{Peer: evicted.identity.ID()})
+	root.planAndSign(RevocationRequest{Peer: evicted.identity.ID()})
 	nw.advance(time.Second)
 	nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
 	endAbsence()

@@ -51,7 +51,7 @@ func (sr *signedRecords) collectGrants(now time.Time, c *call, in Records) (chan
 	batch.Grants = append(batch.Grants, in.Grants...)
 	if !in.More {
 		if batch.stage == awaitingGrants && !sr.grants.Fits(now, batch.Grants) {
-			sr.settleRulings(now, c.to, batch.Rulings, onGrantsEnd) // a retirement frees space
+			sr.settleRevocations(now, c.to, batch.Revocations, onGrantsEnd) // a retirement frees space
 		}
 		changed = sr.takeGrants(now, c.to, batch.Grants, true)
 		sr.endPullOfGrants(now, batch)
@@ -96,17 +96,17 @@ func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []records.S
 // no roles. The vouch that reinstated the node discards them, but they would count again once another eviction and
 // vouch have replaced that record.
 func (sr *signedRecords) emptyDiscardedGrants(now time.Time) {
-	if sr.rulings.Hash() == 0 || !sr.catchUp.resumed.IsZero() {
+	if sr.revocations.Hash() == 0 || !sr.catchUp.resumed.IsZero() {
 		return
 	}
 	var empty []pki.Grant
 	for _, s := range sr.grants.All() {
 		g := s.Grant
 		givesRoles := !g.Roles.Union(g.MayGrant).IsZero()
-		if g.Signer == sr.cfg.Identity.Key() && givesRoles && sr.rulings.Discards(s.SignerChain, g.Version) {
+		if g.Signer == sr.cfg.Identity.Key() && givesRoles && sr.revocations.Discards(s.SignerChain, g.Version) {
 			g.Roles = pki.Roles{}
 			g.MayGrant = pki.Roles{}
-			g.Version = pki.Ruling{Version: g.Version}.Next(now)
+			g.Version = pki.Revocation{Version: g.Version}.Next(now)
 			empty = append(empty, g)
 		}
 	}
@@ -216,7 +216,7 @@ func (sr *signedRecords) grant(now time.Time, signed ...pki.Envelope) error {
 			return errClientGrants
 		case g.Version <= sr.grants.Set().Held(g.Grant).Version:
 			return errors.New("a newer grant already exists for this member or token")
-		case sr.rulings.Discards(chain, g.Version):
+		case sr.revocations.Discards(chain, g.Version):
 			return errors.New("this node's clock is behind that of the member that reinstated it")
 		}
 		list = append(list, g)

@@ -82,7 +82,7 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 		for !away.RolesSynchronized() && nw.now.Sub(began) < catchUpLimit {
 			nw.advance(10 * time.Millisecond)
 		}
-		warned := slices.ContainsFunc(away.events, func(n Notice) bool { return n.Kind == KindRoles && n.Severity == Warning })
+		warned := slices.ContainsFunc(away.events, func(n Event) bool { return n.Kind == KindRoles && n.Severity == Warning })
 		if !away.RolesSynchronized() || nw.now.Equal(began) || (away.rolesOf(holder) == web) != isolated || isolated && !warned {
 			t.Errorf("seed %d: after %s, got synchronized %t, roles %q and warned %t; want a wait, and the old role with a warning: %t",
 				seed, nw.now.Sub(began), away.RolesSynchronized(), away.rolesOf(holder), warned, isolated)
@@ -118,7 +118,7 @@ func TestChangeOfRolesIsReported(t *testing.T) {
 	nw.nodes[0].grantRoles(nw.nodes[1], web)
 	nw.advance(time.Second)
 	for i, want := range []string{"now holds web", "this node now holds web", "now holds web"} {
-		got := slices.DeleteFunc(nw.nodes[i].events, func(n Notice) bool { return n.Kind != KindRoles })
+		got := slices.DeleteFunc(nw.nodes[i].events, func(n Event) bool { return n.Kind != KindRoles })
 		if len(got) != 1 || got[0].Detail != want+"; signed by n00 ("+nw.nodes[0].ID().Short()+")" {
 			t.Errorf("node %d: got the events %+v, want one with %q and the signer", i, got, want)
 		}
@@ -154,14 +154,14 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 	for round := range 2 {
 		// The root is cut off, so the signer does not learn of its eviction and can still sign.
 		nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
-		root.planAndRule(RuleRequest{Peer: signer.ID()})
+		root.planAndSign(RevocationRequest{Peer: signer.ID()})
 		nw.advance(5 * time.Second)
 		if round == 0 {
 			signer.grantRoles(child, web)
 			signer.grantRoles(signer, web)
 		}
 		nw.advance(5 * time.Second)
-		root.planAndRule(RuleRequest{Peer: signer.ID(), Vouch: true})
+		root.planAndSign(RevocationRequest{Peer: signer.ID(), Vouch: true})
 		nw.partitioned = func(*testNode, *testNode) bool { return false }
 		nw.advance(2 * time.Minute)
 		// The root holds its own grant and the signer's two, which must give no role.
@@ -177,7 +177,7 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 func TestIssuerKeepsTheGrantOfAUsedToken(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	token, _ := b.chain.Token(1) // the token with which a admitted b
-	g := pki.Grant{Signer: a.identity.Key(), Token: token, Version: pki.Ruling{}.Next(nw.now), Until: nw.now.Unix()}
+	g := pki.Grant{Signer: a.identity.Key(), Token: token, Version: pki.Revocation{}.Next(nw.now), Until: nw.now.Unix()}
 	a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, g)) })
 	nw.advance(2 * time.Minute)
 	// A later version would override a removal that the issuer has lost.

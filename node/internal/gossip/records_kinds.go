@@ -15,9 +15,9 @@ type RecordKind int
 
 // The kinds of records, in the order in which a message's records are applied.
 const (
-	Nominations RecordKind = iota // public records of tokens
-	Rulings                       // revocation records: evictions and standing tokens
-	Revocations                   // certificate revocations
+	Nominations     RecordKind = iota // public records of tokens
+	Revocations                       // revocation records: evictions and standing tokens
+	CertRevocations                   // certificate revocations
 	Broadcasts
 	Grants // of roles
 	NumRecordKinds
@@ -25,15 +25,15 @@ const (
 
 // accessKinds lists the access records, which can take access away. A node saves them at once, accepts
 // them from any member, and catches up on them before it acts.
-var accessKinds = []RecordKind{Rulings, Revocations, Grants}
+var accessKinds = []RecordKind{Revocations, CertRevocations, Grants}
 
 func (sr *signedRecords) newRecordTables() [NumRecordKinds]recordTable {
 	return [...]recordTable{
-		Nominations: sr.nominationTable(),
-		Rulings:     sr.rulingTable(),
-		Revocations: sr.revocationTable(),
-		Broadcasts:  sr.broadcastTable(),
-		Grants:      sr.grantTable(),
+		Nominations:     sr.nominationTable(),
+		Revocations:     sr.revocationTable(),
+		CertRevocations: sr.certRevocationTable(),
+		Broadcasts:      sr.broadcastTable(),
+		Grants:          sr.grantTable(),
 	}
 }
 
@@ -76,21 +76,21 @@ type Hashes [NumRecordKinds]uint64
 
 // Records holds the signed records in a message.
 type Records struct {
-	Nominations []records.SignedNomination
-	Rulings     []records.SignedRevocation
-	Revocations []*view.Contact // member records that revoke certificates
-	Broadcasts  []records.SignedBroadcast
-	Grants      []records.SignedGrant
-	More        bool // in a response, the peer has more grants than fit
+	Nominations     []records.SignedNomination
+	Revocations     []records.SignedRevocation
+	CertRevocations []*view.MemberRecord // member records that revoke certificates
+	Broadcasts      []records.SignedBroadcast
+	Grants          []records.SignedGrant
+	More            bool // in a response, the peer has more grants than fit
 }
 
 func (r Records) counts() [NumRecordKinds]int {
 	return [...]int{
-		Nominations: len(r.Nominations),
-		Rulings:     len(r.Rulings),
-		Revocations: len(r.Revocations),
-		Broadcasts:  len(r.Broadcasts),
-		Grants:      len(r.Grants),
+		Nominations:     len(r.Nominations),
+		Revocations:     len(r.Revocations),
+		CertRevocations: len(r.CertRevocations),
+		Broadcasts:      len(r.Broadcasts),
+		Grants:          len(r.Grants),
 	}
 }
 
@@ -101,7 +101,7 @@ func (r Records) IsZero() bool { return r.counts() == [NumRecordKinds]int{} }
 // because the node's member record reveals them anyway.
 func (r Records) without(w *Withheld) Records {
 	r.Nominations = omit(r.Nominations, w.keys[Nominations], nominationKey)
-	r.Rulings = omit(r.Rulings, w.keys[Rulings], records.SignedRevocation.Hash)
+	r.Revocations = omit(r.Revocations, w.keys[Revocations], records.SignedRevocation.Hash)
 	r.Broadcasts = omit(r.Broadcasts, w.keys[Broadcasts], records.SignedBroadcast.Hash)
 	r.Grants = omit(r.Grants, w.keys[Grants], records.SignedGrant.Hash)
 	return r
@@ -109,20 +109,20 @@ func (r Records) without(w *Withheld) Records {
 
 // Tables holds the tables that are saved as a whole. Nominations are saved one by one instead.
 type Tables struct {
-	Rulings     []records.SignedRevocation
-	Revocations []*view.Contact
-	Broadcasts  []records.SignedBroadcast // only those that have been delivered
-	Heard       []records.BroadcastID     // of the delivered broadcasts, including recently expired ones
-	Grants      []records.SignedGrant
+	Revocations     []records.SignedRevocation
+	CertRevocations []*view.MemberRecord
+	Broadcasts      []records.SignedBroadcast // only those that have been delivered
+	Heard           []records.BroadcastID     // of the delivered broadcasts, including recently expired ones
+	Grants          []records.SignedGrant
 }
 
 // Update replaces the tables that s changes.
 func (t *Tables) Update(s Save) {
-	if s.Changed[Rulings] {
-		t.Rulings = s.Rulings
-	}
 	if s.Changed[Revocations] {
 		t.Revocations = s.Revocations
+	}
+	if s.Changed[CertRevocations] {
+		t.CertRevocations = s.CertRevocations
 	}
 	if s.Changed[Broadcasts] {
 		t.Broadcasts = s.Broadcasts

@@ -52,13 +52,13 @@ func TestUnverifiableHeartbeatsAreBounded(t *testing.T) {
 	// b has accepted the valid one.
 	heardAfter := func(unverifiable int) bool {
 		a.step(func() { a.timerHeartbeat(nw.now) })
-		req := PushRequest{Contacts: []*view.Contact{c, a.Contact()}}
+		req := PushRequest{MemberRecords: []*view.MemberRecord{c, a.MemberRecord()}}
 		for range unverifiable {
-			req.Beats = append(req.Beats, IndexedBeat{Contact: uint16(c.Sequence) + 1, Beat: view.Beat{Sequence: steps}})
+			req.Heartbeats = append(req.Heartbeats, IndexedHeartbeat{RecordSequence: uint16(c.Sequence) + 1, Heartbeat: view.Heartbeat{Sequence: steps}})
 		}
-		req.Beats = append(req.Beats, indexed(1, a.Contact(), a.Beat(nw.now)))
+		req.Heartbeats = append(req.Heartbeats, indexed(1, a.MemberRecord(), a.Heartbeat(nw.now)))
 		b.step(func() { b.Receive(nw.now, a.ID(), req) })
-		return b.view.Get(a.ID()).BeatSequence == a.heartbeat.Sequence
+		return b.view.Get(a.ID()).HeartbeatSequence == a.heartbeat.Sequence
 	}
 	if !heardAfter(1) {
 		t.Error("one unverifiable heartbeat hid a valid one")

@@ -62,9 +62,9 @@ func (sr *signedRecords) beginOffer(now time.Time, to pki.ID, pull PullRequest, 
 	var tables Tables
 	sr.tables[pull.Kind].export(&tables)
 	offer := Records{
-		Rulings:     slices.DeleteFunc(tables.Rulings, func(s records.SignedRevocation) bool { return peerHolds[s.Hash()] }),
-		Revocations: slices.DeleteFunc(tables.Revocations, func(c *view.Contact) bool { return peerHolds[records.CertRevocationHash(c)] }),
-		Grants:      slices.DeleteFunc(tables.Grants, func(g records.SignedGrant) bool { return peerHolds[g.Hash()] || g.Dropped }),
+		Revocations:     slices.DeleteFunc(tables.Revocations, func(s records.SignedRevocation) bool { return peerHolds[s.Hash()] }),
+		CertRevocations: slices.DeleteFunc(tables.CertRevocations, func(c *view.MemberRecord) bool { return peerHolds[records.CertRevocationHash(c)] }),
+		Grants:          slices.DeleteFunc(tables.Grants, func(g records.SignedGrant) bool { return peerHolds[g.Hash()] || g.Dropped }),
 	}
 	if !offer.IsZero() {
 		sr.sendOffer(now, to, pull.Kind, offer.counts()[pull.Kind], offer)
@@ -75,15 +75,15 @@ func (sr *signedRecords) beginOffer(now time.Time, to pki.ID, pull PullRequest, 
 // sendOffer sends the first batch of what remains of an offer.
 func (sr *signedRecords) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int, rest Records) {
 	batch := Records{
-		Rulings:     records.Batch(rest.Rulings),
-		Revocations: records.CertRevocationBatch(rest.Revocations),
-		Grants:      records.Batch(rest.Grants),
+		Revocations:     records.Batch(rest.Revocations),
+		CertRevocations: records.CertRevocationBatch(rest.CertRevocations),
+		Grants:          records.Batch(rest.Grants),
 	}
 	c := sr.host.send(now, to, PullRequest{Kind: kind, Offered: batch, Offset: total - rest.counts()[kind], Total: total})
 	sr.unoffered[c] = Records{
-		Rulings:     rest.Rulings[len(batch.Rulings):],
-		Revocations: rest.Revocations[len(batch.Revocations):],
-		Grants:      rest.Grants[len(batch.Grants):],
+		Revocations:     rest.Revocations[len(batch.Revocations):],
+		CertRevocations: rest.CertRevocations[len(batch.CertRevocations):],
+		Grants:          rest.Grants[len(batch.Grants):],
 	}
 }
 
@@ -122,8 +122,8 @@ func (sr *signedRecords) receiveOffer(now time.Time, from pki.ID, req PullReques
 		return false // a batch was lost or repeated, so the peer has to start over
 	}
 
-	offer.Rulings = append(offer.Rulings, req.Offered.Rulings...)
 	offer.Revocations = append(offer.Revocations, req.Offered.Revocations...)
+	offer.CertRevocations = append(offer.CertRevocations, req.Offered.CertRevocations...)
 	offer.Grants = append(offer.Grants, req.Offered.Grants...)
 	if offer.counts()[req.Kind] >= req.Total {
 		return sr.tables[req.Kind].take(now, from, offer.Records)

@@ -120,7 +120,7 @@ func (sr *signedRecords) contradictsRejection(acceptor pki.ID) bool {
 		return false // a peer that was evicted together with this node would accept it too
 	}
 	reachesMostPeers := sr.isolatedRejection() == ""
-	reinstated := sr.own.lost == "" && slices.ContainsFunc(sr.rulings.All(), sr.decidesOwnMembership)
+	reinstated := sr.own.lost == "" && slices.ContainsFunc(sr.revocations.All(), sr.decidesOwnMembership)
 	return reachesMostPeers && reinstated
 }
 
@@ -146,7 +146,7 @@ func (sr *signedRecords) decidesOwnMembership(s records.SignedRevocation) bool {
 	if s.Node.IsZero() {
 		i, inChain = sr.cfg.Chain.PlaceOfToken(s.Token)
 	}
-	return inChain && slices.ContainsFunc(sr.cfg.Chain.Links()[:i+1], func(a pki.Admission) bool { return a.Nominator == s.Sealer })
+	return inChain && slices.ContainsFunc(sr.cfg.Chain.Links()[:i+1], func(a pki.Admission) bool { return a.Nominator == s.Signer })
 }
 
 // outdateRejection forgets a rejection because the node's membership has changed. The peer that sent it may
@@ -161,7 +161,7 @@ func (sr *signedRecords) outdateRejection(now time.Time) {
 // membership returns when this node's membership began and when it expires, in Unix seconds. See
 // [Machine.Membership].
 func (sr *signedRecords) membership() (from, until int64) {
-	until, _ = sr.rulings.Set().Judge(sr.cfg.Chain) // whyEvicted reports the error
+	until, _ = sr.revocations.Set().Judge(sr.cfg.Chain) // whyEvicted reports the error
 	return sr.cfg.Chain.IssuedAt(), until
 }
 
@@ -203,7 +203,7 @@ func (sr *signedRecords) tokenExpiry() int64 {
 	if !ok {
 		return 0
 	}
-	return lists.Find(sr.rulings.All(), func(r records.SignedRevocation) bool {
-		return r.Token == token && !r.Out && r.Sealer.ID() == sr.cfg.Chain.Nominator()
+	return lists.Find(sr.revocations.All(), func(r records.SignedRevocation) bool {
+		return r.Token == token && !r.Out && r.Signer.ID() == sr.cfg.Chain.Nominator()
 	}).Joins
 }

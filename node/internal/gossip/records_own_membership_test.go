@@ -21,7 +21,7 @@ func (tn *testNode) admitWithOwnToken(name string) *testNode {
 	nw.nodes = append(nw.nodes, member)
 	nw.byID[member.identity.ID()] = member
 	member.start()
-	member.step(func() { member.Introduce(nw.now, tn.ID(), []*view.Contact{tn.Contact()}) })
+	member.step(func() { member.Introduce(nw.now, tn.ID(), []*view.MemberRecord{tn.MemberRecord()}) })
 	nw.advance(10 * time.Second)
 	return member
 }
@@ -36,10 +36,10 @@ func reinstatedNetwork(t *testing.T, evictorIsRoot bool) (nw *testNetwork, membe
 	}
 	member = nominator.admitWithOwnToken("member")
 	evictor = nominator.ID()
-	nominator.planAndRule(RuleRequest{Peer: member.ID()})
+	nominator.planAndSign(RevocationRequest{Peer: member.ID()})
 	nw.advance(time.Second)
 	nominator.kill()
-	other.planAndRule(RuleRequest{Peer: member.ID(), Vouch: true, Founder: true})
+	other.planAndSign(RevocationRequest{Peer: member.ID(), Vouch: true, Founder: true})
 	nw.advance(15 * time.Second)
 	if why := member.Evicted(nw.now); why != "" {
 		t.Fatalf("the member was not reinstated: %s", why)

@@ -14,18 +14,18 @@ import (
 // the machine contributes to both. The eviction subsystem chooses the servers and waits for them.
 
 // RemovalKinds lists the tables that hold removals. Grants come first, because a retirement must not overtake its own.
-var RemovalKinds = [...]RecordKind{Grants, Rulings}
+var RemovalKinds = [...]RecordKind{Grants, Revocations}
 
 // removalsHash identifies the content of the tables of RemovalKinds. It is never 0.
 func (sr *signedRecords) removalsHash() uint64 {
-	return records.Hash([]uint64{sr.grants.Hash(), sr.rulings.Hash()})
+	return records.Hash([]uint64{sr.grants.Hash(), sr.revocations.Hash()})
 }
 
 // stored returns the tables' records with the signers and subjects of the given ones. See [Machine.Stored].
-func (sr *signedRecords) stored(revocations []pki.Ruling, grants []pki.Grant) (found Records) {
-	found.Rulings = lists.Filter(sr.rulings.All(), func(s records.SignedRevocation) bool {
-		return slices.ContainsFunc(revocations, func(r pki.Ruling) bool {
-			return r.Sealer == s.Sealer && r.Node == s.Node && r.Token == s.Token
+func (sr *signedRecords) stored(revocations []pki.Revocation, grants []pki.Grant) (found Records) {
+	found.Revocations = lists.Filter(sr.revocations.All(), func(s records.SignedRevocation) bool {
+		return slices.ContainsFunc(revocations, func(r pki.Revocation) bool {
+			return r.Signer == s.Signer && r.Node == s.Node && r.Token == s.Token
 		})
 	})
 	for _, g := range grants {
@@ -65,7 +65,7 @@ func (r Records) RemovalHashes(kind RecordKind) []uint64 {
 	if kind == Grants {
 		return lists.Map(r.Grants, records.SignedGrant.Hash)
 	}
-	return lists.Map(r.Rulings, records.SignedRevocation.Hash)
+	return lists.Map(r.Revocations, records.SignedRevocation.Hash)
 }
 
 // RemovalPush returns a push of the records of one of [RemovalKinds]. It reports false if they do not fit into one
@@ -74,7 +74,7 @@ func (r Records) RemovalPush(kind RecordKind) (push PushRequest, fits bool) {
 	if kind == Grants {
 		push.Grants = records.Batch(r.Grants)
 	} else {
-		push.Rulings = records.Batch(r.Rulings)
+		push.Revocations = records.Batch(r.Revocations)
 	}
 	return push, push.counts()[kind] == r.counts()[kind]
 }

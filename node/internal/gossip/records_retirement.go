@@ -13,7 +13,7 @@ import (
 
 // isNewRetirement reports whether s is a retirement that the table lacks.
 func (sr *signedRecords) isNewRetirement(s records.SignedRevocation) bool {
-	held, _ := sr.rulings.Held(s.Sealer, s.Ruling)
+	held, _ := sr.revocations.Held(s.Signer, s.Revocation)
 	return s.Out && !s.Node.IsZero() && len(s.Kept) > 0 && held.Version < s.Version
 }
 
@@ -22,7 +22,7 @@ func (sr *signedRecords) previewRetirement(now time.Time, list []records.SignedR
 	if !slices.ContainsFunc(list, sr.isNewRetirement) {
 		return nil
 	}
-	after := records.NewRevocationTable(sr.cfg.Identity.Key(), sr.rulings.All())
+	after := records.NewRevocationTable(sr.cfg.Identity.Key(), sr.revocations.All())
 	after.Take(now, list)
 	return after
 }
@@ -44,12 +44,12 @@ func (sr *signedRecords) readmits(now time.Time, list []records.SignedRevocation
 	}
 	known := map[pki.ID]bool{}
 	for _, c := range sr.knownChains() {
-		if admits(after, c) && !admits(sr.rulings, c) {
+		if admits(after, c) && !admits(sr.revocations, c) {
 			return true
 		}
 		known[c.Subject().ID()] = true
 	}
-	return slices.ContainsFunc(sr.rulings.All(), func(s records.SignedRevocation) bool { return s.Out && !known[s.Node] && sr.voids(after, s) })
+	return slices.ContainsFunc(sr.revocations.All(), func(s records.SignedRevocation) bool { return s.Out && !known[s.Node] && sr.voids(after, s) })
 }
 
 // voids reports whether an eviction loses its effect in the table after, and no ancestor of its signer has
@@ -58,14 +58,14 @@ func (sr *signedRecords) voids(after *records.RevocationTable, s records.SignedR
 	if admits(after, s.Chain) {
 		return false
 	}
-	losesEffect := admits(sr.rulings, s.Chain) // its signer is a member now, but not afterward
-	signer := pki.Ruling{Node: s.Sealer.ID()}
+	losesEffect := admits(sr.revocations, s.Chain) // its signer is a member now, but not afterward
+	signer := pki.Revocation{Node: s.Signer.ID()}
 	for _, link := range s.Chain.Links() {
-		if replacement, _ := after.Held(link.Nominator, s.Ruling); replaces(replacement, s.Ruling) {
+		if replacement, _ := after.Held(link.Nominator, s.Revocation); replaces(replacement, s.Revocation) {
 			return false
 		}
 		// If the signer was already evicted, that has covered its descendants until a record keeps some.
-		old, _ := sr.rulings.Held(link.Nominator, signer)
+		old, _ := sr.revocations.Held(link.Nominator, signer)
 		latest, _ := after.Held(link.Nominator, signer)
 		if latest.Version > old.Version && len(latest.Kept) > 0 {
 			losesEffect = true
@@ -76,7 +76,7 @@ func (sr *signedRecords) voids(after *records.RevocationTable, s records.SignedR
 
 // replaces reports whether a higher signer's record makes an eviction of the same subject unnecessary. One that merely
 // keeps further members does not, unless it is a copy, which has the date of its original.
-func replaces(higher, eviction pki.Ruling) bool {
+func replaces(higher, eviction pki.Revocation) bool {
 	keepsMore := higher.Confined && slices.ContainsFunc(higher.Kept[higher.Vouched:], func(pin pki.ChainPin) bool {
 		return !slices.Contains(eviction.Kept, pin)
 	})
@@ -86,7 +86,7 @@ func replaces(higher, eviction pki.Ruling) bool {
 // displacesRecordInForce reports whether the table is so full that list would push out a record that has an
 // effect. The peer then probably holds a retirement that frees the space.
 func (sr *signedRecords) displacesRecordInForce(now time.Time, list []records.SignedRevocation) bool {
-	dropped, err := sr.rulings.Displaces(now, list)
+	dropped, err := sr.revocations.Displaces(now, list)
 	return err != nil && len(dropped) > 0
 }
 

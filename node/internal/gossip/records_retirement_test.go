@@ -18,7 +18,7 @@ import (
 // evictionsOfUnknown returns n signed evictions of IDs that no member has.
 func (tn *testNode) evictionsOfUnknown(n int) (list []records.SignedRevocation) {
 	for i := range n {
-		list = append(list, tn.signRuling(pki.Ruling{Node: unknownID(i), Version: 1, Out: true}))
+		list = append(list, tn.signRevocation(pki.Revocation{Node: unknownID(i), Version: 1, Out: true}))
 	}
 	return list
 }
@@ -60,36 +60,36 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
 					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
 					evicted = append(evicted, testutil.Must(parent.chain.Admit(parent.identity, key, n, startTime)))
-					table = append(table, signer.signRuling(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
+					table = append(table, signer.signRevocation(pki.Revocation{Node: key.ID(), Version: 1, Out: true}))
 				}
 				evict(deep, deep) // a full table drops this record first
 				for range c.carried {
 					evict(retired, kept) // the retirement voids these
 				}
 				for range 2 {
-					table = append(table, retired.signRuling(pki.Ruling{Node: unknownID(len(table)), Version: 1})) // the retirement frees these
+					table = append(table, retired.signRevocation(pki.Revocation{Node: unknownID(len(table)), Version: 1})) // the retirement frees these
 				}
 				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
 				for _, tn := range nw.nodes {
-					tn.step(func() { tn.records.takeRulings(nw.now, retired.ID(), table) })
+					tn.step(func() { tn.records.takeRevocations(nw.now, retired.ID(), table) })
 				}
 				nw.advance(records.PushBurst * time.Second) // lets the rate limits for pushes recover
-				retirement := RuleRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
+				retirement := RevocationRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
 				retired.kill()
 				away.kill()
 
 				// After every step of any node, check the size of its pulls, and that it admits no evicted member.
-				checked := map[*pki.Rulings]bool{}
+				checked := map[*pki.Revocations]bool{}
 				nw.afterStep = func(tn *testNode) {
 					for _, call := range tn.calls {
 						if req, ok := call.req.(PullRequest); ok && len(req.Held) > records.MaxRevocations {
 							t.Fatalf("%s lists %d hashes, which peers reject", tn.name, len(req.Held))
 						}
 					}
-					if checked[tn.records.rulings.Set()] {
+					if checked[tn.records.revocations.Set()] {
 						return
 					}
-					checked[tn.records.rulings.Set()] = true
+					checked[tn.records.revocations.Set()] = true
 					for i, chain := range evicted {
 						if tn.records.checkChain(nw.now, chain) == nil {
 							t.Fatalf("%s admits evicted member %d", tn.name, i)
@@ -98,17 +98,17 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				}
 
 				// The root signs the retirement while away is stopped, so away has to pull it.
-				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.signRuling(r).Statement })
-				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
+				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Revocations, func(r pki.Revocation) pki.Envelope { return root.signRevocation(r).Statement })
+				root.step(func() { testutil.NoError(t, root.ApplyRevocation(nw.now, signed...)) })
 				nw.advance(time.Second)
 				away.start()
 				// These records can use the freed space, and reach a node before the retirement does.
 				later := root.evictionsOfUnknown(c.used + 2)[c.used:]
-				root.step(func() { root.records.takeRulings(nw.now, root.ID(), later) })
-				away.receiveRulings(root, later...)
+				root.step(func() { root.records.takeRevocations(nw.now, root.ID(), later) })
+				away.receiveRevocations(root, later...)
 				nw.waitFor(15*time.Second, func() string {
 					for _, tn := range members {
-						if tn.records.rulings.Hash() != root.records.rulings.Hash() {
+						if tn.records.revocations.Hash() != root.records.revocations.Hash() {
 							return tn.name + " holds different revocation records"
 						}
 					}
@@ -137,10 +137,10 @@ func newPartialRetirement(t *testing.T, skew time.Duration, reinstate bool) part
 	kept := r.retired.admitMember("kept", pki.Server)
 	r.stolen = kept.admitMember("stolen", pki.Server)
 	nw.advance(time.Minute)
-	r.retired.planAndRule(RuleRequest{Peer: r.stolen.ID()})
+	r.retired.planAndSign(RevocationRequest{Peer: r.stolen.ID()})
 	nw.advance(time.Second)
-	plan := testutil.Must(root.Plan(nw.now.Add(skew), RuleRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
-	r.all = lists.Map(plan.Rulings, root.signRuling)
+	plan := testutil.Must(root.Plan(nw.now.Add(skew), RevocationRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
+	r.all = lists.Map(plan.Revocations, root.signRevocation)
 	r.part = r.all[len(r.all)-1:]
 	for _, tn := range []*testNode{root, r.retired, kept, r.stolen} {
 		tn.kill()
@@ -171,13 +171,13 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 			t.Run(fmt.Sprint(skew, "/", reinstate), func(t *testing.T) {
 				r := newPartialRetirement(t, skew, reinstate)
 				r.partition(t)
-				r.member.receiveRulings(r.peer, r.part...)
+				r.member.receiveRevocations(r.peer, r.part...)
 				r.nw.advance(retirementSpread - time.Second)
 				if reinstate {
 					r.mustApplyWithin(t, 3*time.Second)
 					return
 				}
-				r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...) // the rest
+				r.member.receiveRevocations(r.peer, r.all[:len(r.all)-1]...) // the rest
 				r.mustApplyWithin(t, 0)
 			})
 		}
@@ -202,7 +202,7 @@ func TestRetirementDoesNotWaitLateInCatchUp(t *testing.T) {
 	r := newPartialRetirement(t, 0, true)
 	r.partition(t)
 	r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
-	r.member.receiveRulings(r.peer, r.part...)
+	r.member.receiveRevocations(r.peer, r.part...)
 	r.mustApplyWithin(t, 0)
 }
 
@@ -217,7 +217,7 @@ func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 			} else {
 				r.peer = unlistedSender()
 			}
-			r.member.receiveRulings(r.peer, r.part...)
+			r.member.receiveRevocations(r.peer, r.part...)
 			r.nw.advance(time.Second)
 			if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
 				t.Fatal("the retirement does not wait")
@@ -232,7 +232,7 @@ func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 func (tn *testNode) restart() {
 	tn.step(func() { tn.Leave(tn.nw.now) })
 	for _, c := range tn.calls {
-		if req, ok := c.req.(PushRequest); ok && len(req.Rulings) > 0 {
+		if req, ok := c.req.(PushRequest); ok && len(req.Revocations) > 0 {
 			tn.nw.t.Errorf("%s pushes revocation records while it stops", tn.name)
 		}
 	}
@@ -244,12 +244,12 @@ func (tn *testNode) restart() {
 // newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestWaitingRetirementYieldsToPull(t *testing.T) {
 	r := newPartialRetirement(t, 0, false)
-	r.member.receiveRulings(unlistedSender(), r.part...)
+	r.member.receiveRevocations(unlistedSender(), r.part...)
 	r.nw.advance(retirementSpread - 100*time.Millisecond)
 	// Just before the deadline, another push starts a slow pull, which ends after the deadline.
 	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
-	r.peer.records.rulings.Take(r.nw.now, r.all)
-	r.member.receiveRulings(r.peer, r.part...)
+	r.peer.records.revocations.Take(r.nw.now, r.all)
+	r.member.receiveRevocations(r.peer, r.part...)
 	r.mustApplyWithin(t, 2*time.Second)
 }
 
@@ -260,18 +260,18 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 	for name, prepare := range map[string]func(partialRetirement){
 		"the retired member has evicted it": func(partialRetirement) {},
 		"so has a member without authority": func(r partialRetirement) {
-			r.member.receiveRulings(r.peer, r.peer.signRuling(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
+			r.member.receiveRevocations(r.peer, r.peer.signRevocation(pki.Revocation{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
 		},
 		"the retired member was evicted before": func(r partialRetirement) {
-			r.member.receiveRulings(r.peer, r.nw.nodes[0].signRuling(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
+			r.member.receiveRevocations(r.peer, r.nw.nodes[0].signRevocation(pki.Revocation{Node: r.retired.identity.ID(), Version: 1, Out: true}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newPartialRetirement(t, 0, false)
 			prepare(r)
 			r.member.forgetAdmission(r.stolen)
-			r.peer.records.rulings.Take(r.nw.now, r.all)
-			r.member.receiveRulings(r.peer, r.part...)
+			r.peer.records.revocations.Take(r.nw.now, r.all)
+			r.member.receiveRevocations(r.peer, r.part...)
 			r.nw.advance(time.Second)
 			if r.member.records.isNewRetirement(r.part[0]) {
 				t.Error("the retirement has not been applied")
@@ -292,7 +292,7 @@ func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
 	r.member.kill()
 	r.member.start()
 	r.nw.advance(time.Second)
-	r.member.receiveRulings(unlistedSender(), r.part...)
+	r.member.receiveRevocations(unlistedSender(), r.part...)
 	if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
 		t.Fatal("the retirement does not wait")
 	}
@@ -308,10 +308,10 @@ func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
 // therefore applies the retirement at once, without waiting for a replacement.
 func TestNewNodeDelaysNoRetirement(t *testing.T) {
 	r := newPartialRetirement(t, 0, true)
-	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.peer.records.revocations.Take(r.nw.now, r.all)
 	r.member.loseTables()
 	r.member.forgetAdmission(r.stolen)
-	r.member.receiveRulings(unlistedSender(), r.peer.records.rulings.All()...)
+	r.member.receiveRevocations(unlistedSender(), r.peer.records.revocations.All()...)
 	r.mustApplyWithin(t, 0)
 }
 
@@ -320,11 +320,11 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 	r := newPartialRetirement(t, 0, true)
 	root := r.nw.nodes[0]
 	unknown := unlistedSender()
-	retirement := r.part[0].Ruling
+	retirement := r.part[0].Revocation
 
 	// The first retirement waits. That of r.peer voids no eviction, so it applies at once.
-	r.member.receiveRulings(unknown, r.part...)
-	r.member.receiveRulings(unknown, root.signRuling(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
+	r.member.receiveRevocations(unknown, r.part...)
+	r.member.receiveRevocations(unknown, root.signRevocation(pki.Revocation{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
 	if r.member.records.checkChain(r.nw.now, r.peer.chain) == nil {
 		t.Error("a retirement that readmits nobody waits")
 	}
@@ -335,7 +335,7 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 			t.Fatalf("one of %d waiting retirements was applied", i+1)
 		}
 		retirement.Version++
-		r.member.receiveRulings(unknown, root.signRuling(retirement))
+		r.member.receiveRevocations(unknown, root.signRevocation(retirement))
 	}
 	r.mustApplyWithin(t, 0)
 	r.nw.advance(2 * retirementSpread)
@@ -360,28 +360,28 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 			root, a, peer, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
 			batch := records.Batch(peer.evictionsOfUnknown(200))
 			if c.held {
-				a.receiveRulings(peer, batch...)
+				a.receiveRevocations(peer, batch...)
 			}
 
 			// Answer each pull with the same full batch, until the node makes no further one.
-			pull := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
+			pull := &call{to: peer.ID(), req: PullRequest{Kind: Revocations}}
 			for pulls := 0; pull != nil; pulls++ {
 				if pulls == c.maxPulls {
 					t.Fatalf("the series continues after %d pulls", pulls)
 				}
 				nw.now = nw.now.Add(c.delay)
 				clear(a.calls)
-				a.records.pulled(nw.now, pull, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
+				a.records.pulled(nw.now, pull, PullResponse{Kind: Revocations, Records: Records{Revocations: batch}})
 				pull = nil
 				for _, next := range a.records.staged.pulling() {
 					pull = next.call
 				}
-				a.receiveRulings(root, root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+				a.receiveRevocations(root, root.signRevocation(pki.Revocation{Node: other.ID(), Version: 1, Out: true}))
 				if a.stateOf(other.ID()) != view.Evicted {
 					t.Fatal("a pushed eviction waits for the series")
 				}
 			}
-			if got := len(a.records.rulings.All()); got != len(batch)+1 {
+			if got := len(a.records.revocations.All()); got != len(batch)+1 {
 				t.Errorf("%d records were applied, want %d", got, len(batch)+1)
 			}
 		})
@@ -401,7 +401,7 @@ func newRetirementWithRole(t *testing.T) (nw *testNetwork, retired, kept *testNo
 	retired.grantRoles(kept, web)
 	nw.advance(10 * time.Second)
 	retired.kill()
-	return nw, retired, kept, testutil.Must(root.Plan(nw.now, RuleRequest{Peer: retired.identity.ID(), KeepOthers: true}, nil))
+	return nw, retired, kept, testutil.Must(root.Plan(nw.now, RevocationRequest{Peer: retired.identity.ID(), KeepOthers: true}, nil))
 }
 
 // A member that holds a role before and after a retirement never loses it in between, on any node.
@@ -423,7 +423,7 @@ func TestRetirementInterruptsNoRole(t *testing.T) {
 			}
 			root.step(func() {
 				testutil.NoError(t, root.SignGrants(nw.now, grants...))
-				testutil.NoError(t, root.Rule(nw.now, root.signRuling(plan.Rulings[0]).Statement))
+				testutil.NoError(t, root.ApplyRevocation(nw.now, root.signRevocation(plan.Revocations[0]).Statement))
 			})
 			nw.advance(time.Second)
 			away.start()
@@ -444,7 +444,7 @@ func TestRetirementAppliesIfPullOfGrantsFails(t *testing.T) {
 	nw, retired, _, plan := newRetirementWithRole(t)
 	root, member := nw.nodes[0], nw.nodes[2]
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
-	member.receiveRulings(root, root.signRuling(plan.Rulings[0]))
+	member.receiveRevocations(root, root.signRevocation(plan.Revocations[0]))
 	nw.advance(2 * CallTimeout)
 	if member.records.checkChain(nw.now, retired.chain) == nil {
 		t.Error("the retired member is still admitted")

@@ -1,98 +1,127 @@
 package gossip
 
 import (
-	"errors"
+	"cmp"
+	"slices"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A node pushes this many new revocations to its active peers. Exchanges spread any others, so a
-// member that revokes certificates in a loop cannot flood the network.
-const (
-	revocationRate  = 4 // per second
-	revocationBurst = 64
-)
-
-// errRevocationsFull means that only the nodes that list this one will enforce its revocation.
-var errRevocationsFull = errors.New("the network holds too many certificate revocations, so only the members " +
-	"that list this node will reject its earlier certificates; evict this node to revoke them everywhere")
-
-// revoked holds the network's certificate revocations and limits how fast they are pushed.
-type revoked struct {
-	*records.CertRevocationTable
-	pushes *rate.Limiter
-}
-
-func newRevoked(now time.Time, saved []*view.Contact) revoked {
-	r := revoked{CertRevocationTable: records.NewCertRevocationTable(), pushes: rate.NewLimiter(revocationRate, revocationBurst)}
-	for _, c := range saved {
-		r.Add(now, c)
-	}
-	return r
-}
-
 func (sr *signedRecords) revocationTable() recordTable {
 	return recordTable{
-		hash:    sr.revoked.Hash,
-		request: func() PullRequest { return PullRequest{Held: sr.revoked.Held()} },
+		hash:    sr.revocations.Hash,
+		request: func() PullRequest { return PullRequest{Held: sr.revocations.Hashes()} },
 		missing: func(req PullRequest) Records {
-			return Records{Revocations: sr.revoked.Missing(req.Held, sr.cfg.Random)}
+			return Records{Revocations: sr.revocations.Missing(req.Held, sr.cfg.Random)}
 		},
 		take: func(now time.Time, from pki.ID, in Records) bool {
-			return sr.takeRevocations(now, from, in.Revocations...)
+			changed, _ := sr.settleRevocations(now, from, in.Revocations, onOfferEnd)
+			return changed
 		},
-		prune:  sr.pruneRevocations,
-		export: func(t *Tables) { t.Revocations = sr.revoked.All() },
+		takePushed: func(now time.Time, from pki.ID, in Records) { sr.settleRevocations(now, from, in.Revocations, onPush) },
+		collect:    sr.collectRevocations,
+		prune:      sr.pruneRevocations,
+		export:     func(t *Tables) { t.Revocations = sr.revocations.All() },
 
-		pullAll: true,
+		pullAll: true, membersOnly: true,
 	}
 }
 
-// takeRevocations stores and enforces the new revocations in the given member records, and pushes
-// them to the active peers. It reports whether any were new.
-func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, revoking ...*view.Contact) (changed bool) {
-	var news []*view.Contact
-	for _, c := range revoking {
-		if sr.revoked.Covers(now, c) {
-			continue
-		}
-		if sr.revoked.Crowded() && sr.checkChain(now, c.Chain) != nil {
-			continue // former members must not take the remaining space
-		}
-		if !sr.revoked.Add(now, c) {
-			continue
-		}
-		changed = true
-		if sr.revoked.pushes.AllowN(now, 1) {
-			news = append(news, c)
-		}
+// checkChain returns an error if a chain is revoked or has expired.
+func (sr *signedRecords) checkChain(now time.Time, c pki.Chain) error {
+	return checkChain(now, sr.revocations, c)
+}
+
+// takeCertRevocations stores, forwards and enforces new revocation records, and returns their number. Those of
+// peers must come through settleRevocations.
+func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, list []records.SignedRevocation) int {
+	var own []records.SignedRevocation // which a reinstatement of this node may discard
+	if slices.ContainsFunc(list, func(s records.SignedRevocation) bool { return s.Node == sr.id && s.Joins != 0 }) {
+		own = slices.DeleteFunc(sr.revocations.All(), func(s records.SignedRevocation) bool { return s.Signer.ID() != sr.id })
 	}
-	if changed {
-		sr.effects.Trust = true
+	prior := sr.priorTo(list)
+	taken := sr.storeRevocations(now, list)
+	if len(taken) == 0 {
+		return 0
+	}
+	sr.absent.saveUnsaved(now) // the admissions prove to allow lists which IDs are evicted
+	if from == sr.id {
+		sr.effects.signed.add(Revocations, lists.Map(taken, records.SignedRevocation.Hash))
+	}
+	sr.spreadRecords(now, Revocations, from, Records{Revocations: sr.revocationsToPush(now, taken)})
+	sr.auditRevocations(prior, taken)
+	sr.reportDiscarded(own)
+	if slices.ContainsFunc(taken, sr.decidesOwnMembership) {
+		sr.outdateRejection(now)
+	}
+	sr.enforce(now)
+	return len(taken)
+}
+
+// storeRevocations adds records to the table, and returns those that are new.
+func (sr *signedRecords) storeRevocations(now time.Time, list []records.SignedRevocation) []records.SignedRevocation {
+	taken := sr.revocations.Take(now, list)
+	if len(taken) > 0 {
 		sr.effects.Save.Changed[Revocations] = true
-		sr.spreadRecords(now, Revocations, from, Records{Revocations: records.CertRevocationBatch(news)})
+		sr.revocationsChanged()
 	}
-	return changed
+	return taken
 }
 
-// revokeOwnCertificates spreads the revocation in this node's member record.
-func (sr *signedRecords) revokeOwnCertificates(now time.Time) error {
-	sr.takeRevocations(now, sr.id, sr.host.Contact())
-	if !sr.revoked.Covers(now, sr.host.Contact()) {
-		return errRevocationsFull
+// revocationsToPush returns the new records that fit into one push and into their signer's rate limit. It returns
+// all of a signer's records or none, because part of a retirement can readmit evicted members.
+func (sr *signedRecords) revocationsToPush(now time.Time, taken []records.SignedRevocation) []records.SignedRevocation {
+	fitting := len(records.Batch(taken))
+	omitted := map[pki.Key]bool{}
+	for i, s := range taken {
+		if omitted[s.Signer] {
+			continue
+		}
+		omitted[s.Signer] = i >= fitting || !sr.revocations.Spreads(now, s.Signer)
 	}
-	return nil
+	return lists.Filter(taken, func(s records.SignedRevocation) bool { return !omitted[s.Signer] })
 }
 
-// pruneRevocations drops the certificate revocations that are no longer needed.
+// revocationsChanged renews what is derived from the revocation records.
+func (sr *signedRecords) revocationsChanged() {
+	sr.effects.Trust = true
+	sr.absent.outdateHistory()
+	old := sr.grants.Set()
+	sr.grants.Refresh()
+	sr.rolesChanged(old)
+}
+
+// reportDiscarded warns of each of this node's records that the table no longer holds.
+func (sr *signedRecords) reportDiscarded(own []records.SignedRevocation) {
+	for _, s := range own {
+		if _, ok := sr.revocations.Held(s.Signer, s.Revocation); ok {
+			continue
+		}
+		subject := "token " + s.Token.String()
+		if s.Token.IsZero() {
+			subject = cmp.Or(s.Name, s.Node.Short())
+		}
+		sr.emit(KindVouched, Warning, pki.ID{}, "discarded the record about %s that this node signed while it was evicted; "+
+			"repeat that eviction, revocation or vouch if you still want it", subject)
+	}
+}
+
+// enforce applies the revocation records and the expiry of memberships, to peers and to this node.
+func (sr *signedRecords) enforce(now time.Time) {
+	sr.host.enforceRevocations(now)
+	sr.excuseFormerMembers(now)
+	sr.withholdBroadcasts(now)
+	sr.enforceOwn(now)
+}
+
+// pruneCertRevocations drops outdated records and evicts the peers whose membership has expired.
 func (sr *signedRecords) pruneRevocations(now time.Time) {
-	if sr.revoked.Prune(now, func(c pki.Chain) bool { return sr.checkChain(now, c) != nil }) {
-		sr.effects.Trust = true
+	if sr.revocations.Forget(now) {
 		sr.effects.Save.Changed[Revocations] = true
+		sr.revocationsChanged()
 	}
+	sr.enforce(now)
 }

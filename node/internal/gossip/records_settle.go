@@ -34,9 +34,9 @@ const (
 	onTimeout                  // they have waited long enough for their replacements
 )
 
-// settleRulings applies or stages a peer's revocation records. It is the only way in which they reach
+// settleRevocations applies or stages a peer's revocation records. It is the only way in which they reach
 // the table. It reports whether the table has changed, and whether all of list has been applied.
-func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []records.SignedRevocation, why trigger) (changed, done bool) {
+func (sr *signedRecords) settleRevocations(now time.Time, from pki.ID, list []records.SignedRevocation, why trigger) (changed, done bool) {
 	var queued bool // some retirement in list waits for its replacements
 	switch why {
 	case onPush:
@@ -68,27 +68,27 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []record
 		sr.pullGrantsFirst(now, from, list)
 		return false, false
 	}
-	return sr.takeRulings(now, from, list) > 0, !queued
+	return sr.takeRevocations(now, from, list) > 0, !queued
 }
 
-// collectRulings handles the response to a pull. It pulls again until the peer has no more or a limit is
+// collectRevocations handles the response to a pull. It pulls again until the peer has no more or a limit is
 // reached, and only then settles the records.
-func (sr *signedRecords) collectRulings(now time.Time, c *call, in Records) (changed, done bool) {
-	held := records.HashSet(sr.rulings.Hashes())
+func (sr *signedRecords) collectRevocations(now time.Time, c *call, in Records) (changed, done bool) {
+	held := records.HashSet(sr.revocations.Hashes())
 	batch := sr.staged.endPull(now, c)
-	batch.Rulings = append(batch.Rulings, lists.Filter(in.Rulings, func(s records.SignedRevocation) bool { return !held[s.Hash()] })...)
-	batch.received += len(in.Rulings)
+	batch.Revocations = append(batch.Revocations, lists.Filter(in.Revocations, func(s records.SignedRevocation) bool { return !held[s.Hash()] })...)
+	batch.received += len(in.Revocations)
 
 	// No record fills half a message. If the response would fit into a message twice, the peer had space for
 	// another record, so it has none left.
-	isLastBatch := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
-	withinLimits := sr.staged.mayContinue(now, batch, Rulings) && batch.received <= 2*records.MaxRevocations
+	isLastBatch := len(records.Batch(slices.Repeat(in.Revocations, 2))) == 2*len(in.Revocations)
+	withinLimits := sr.staged.mayContinue(now, batch, Revocations) && batch.received <= 2*records.MaxRevocations
 	if isLastBatch || !withinLimits {
-		return sr.settleRulings(now, c.to, batch.Rulings, onPullEnd)
+		return sr.settleRevocations(now, c.to, batch.Revocations, onPullEnd)
 	}
 	// Peers accept only records.MaxRevocations hashes. Those that are cut off move to the front if the peer sends their records.
-	hashes := append(lists.Map(in.Rulings, records.SignedRevocation.Hash), c.req.(PullRequest).Held...)
-	sr.pullInto(now, batch, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), records.MaxRevocations)]})
+	hashes := append(lists.Map(in.Revocations, records.SignedRevocation.Hash), c.req.(PullRequest).Held...)
+	sr.pullInto(now, batch, PullRequest{Kind: Revocations, Held: hashes[:min(len(hashes), records.MaxRevocations)]})
 	return false, false
 }
 
@@ -105,8 +105,8 @@ func (sr *signedRecords) pullRest(now time.Time, from pki.ID, pushed []records.S
 	if inProgress || sr.needsOffers(from) {
 		return
 	}
-	b := &stagedBatch{stage: awaitingPull, from: from, since: now, Records: Records{Rulings: slices.Clone(pushed)}}
-	sr.pullInto(now, b, PullRequest{Kind: Rulings, Held: sr.rulings.Hashes()})
+	b := &stagedBatch{stage: awaitingPull, from: from, since: now, Records: Records{Revocations: slices.Clone(pushed)}}
+	sr.pullInto(now, b, PullRequest{Kind: Revocations, Held: sr.revocations.Hashes()})
 }
 
 // pullGrantsFirst stages revocation records until the peer's grants have arrived. If others wait for those already, it
@@ -115,7 +115,7 @@ func (sr *signedRecords) pullGrantsFirst(now time.Time, from pki.ID, list []reco
 	if sr.staged.find(awaitingGrants, from) != nil {
 		return
 	}
-	b := &stagedBatch{stage: awaitingGrants, from: from, since: now, Records: Records{Rulings: slices.Clone(list)}}
+	b := &stagedBatch{stage: awaitingGrants, from: from, since: now, Records: Records{Revocations: slices.Clone(list)}}
 	sr.pullInto(now, b, PullRequest{Kind: Grants, Held: sr.grants.Hashes(nil)})
 }
 
@@ -123,8 +123,8 @@ func (sr *signedRecords) pullGrantsFirst(now time.Time, from pki.ID, list []reco
 // lost role is safer than a missed eviction. Another pull confirms that the peer has no more.
 func (sr *signedRecords) endPullOfGrants(now time.Time, b *stagedBatch) {
 	if b.stage == awaitingGrants {
-		sr.settleRulings(now, b.from, b.Rulings, onGrantsEnd)
-		sr.pull(now, Rulings, b.from, Records{})
+		sr.settleRevocations(now, b.from, b.Revocations, onGrantsEnd)
+		sr.pull(now, Revocations, b.from, Records{})
 	}
 }
 
@@ -134,8 +134,10 @@ func (sr *signedRecords) endPullOfGrants(now time.Time, b *stagedBatch) {
 // A node that is catching up waits less, so that the retirement applies before the node releases the calls that it
 // holds.
 func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, list []records.SignedRevocation) (ready []records.SignedRevocation, queued bool) {
-	sr.staged.remove(func(b *stagedBatch) bool { return b.stage == awaitingReplacements && !sr.isNewRetirement(b.Rulings[0]) })
-	waiting := rulingsIn(sr.staged.in(awaitingReplacements))
+	sr.staged.remove(func(b *stagedBatch) bool {
+		return b.stage == awaitingReplacements && !sr.isNewRetirement(b.Revocations[0])
+	})
+	waiting := revocationsIn(sr.staged.in(awaitingReplacements))
 	if all := slices.Concat(list, waiting); !sr.readmits(now, all) {
 		return all, false
 	}
@@ -155,7 +157,7 @@ func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, lis
 // delayRetirement stages s, unless it is staged already. It reports false if s cannot wait.
 func (sr *signedRecords) delayRetirement(now time.Time, from pki.ID, s records.SignedRevocation) bool {
 	waiting, hash := sr.staged.in(awaitingReplacements), s.Hash()
-	if slices.ContainsFunc(waiting, func(b *stagedBatch) bool { return b.Rulings[0].Hash() == hash }) {
+	if slices.ContainsFunc(waiting, func(b *stagedBatch) bool { return b.Revocations[0].Hash() == hash }) {
 		return true
 	}
 	until := now.Add(retirementSpread)
@@ -165,7 +167,7 @@ func (sr *signedRecords) delayRetirement(now time.Time, from pki.ID, s records.S
 	if len(waiting) >= maxWaitingRetirements || !now.Before(until) {
 		return false
 	}
-	sr.staged.add(&stagedBatch{stage: awaitingReplacements, from: from, since: now, Records: Records{Rulings: []records.SignedRevocation{s}}, until: until})
+	sr.staged.add(&stagedBatch{stage: awaitingReplacements, from: from, since: now, Records: Records{Revocations: []records.SignedRevocation{s}}, until: until})
 	return true
 }
 
@@ -180,6 +182,6 @@ func (sr *signedRecords) settleOverdue(now time.Time) {
 		return b.stage == awaitingReplacements && !now.Before(b.until.Add(overtime))
 	})
 	if len(overdue) > 0 {
-		sr.settleRulings(now, overdue[0].from, rulingsIn(overdue), onTimeout)
+		sr.settleRevocations(now, overdue[0].from, revocationsIn(overdue), onTimeout)
 	}
 }

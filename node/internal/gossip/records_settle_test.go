@@ -20,7 +20,7 @@ import (
 type retirementCase struct {
 	*signedRecords
 	fake                        *fakeHost
-	peer, retired, kept, stolen *view.Contact
+	peer, retired, kept, stolen *view.MemberRecord
 
 	retirement  records.SignedRevocation // evicts retired but not kept, and so voids the eviction of stolen
 	replacement records.SignedRevocation // evicts stolen again
@@ -33,35 +33,35 @@ func newRetirementCase() retirementCase {
 	c.stolen = h.admit("stolen", c.kept)
 	h.connect(c.peer)
 
-	sign := func(signer *view.Contact, r pki.Ruling) records.SignedRevocation {
+	sign := func(signer *view.MemberRecord, r pki.Revocation) records.SignedRevocation {
 		identity := testutil.Identity(signer.Name)
-		r.Sealer = identity.Key()
-		return records.SignedRevocation{Ruling: r, Statement: testutil.Must(r.Seal(identity, h.cfg.Genesis.Network())), Chain: signer.Chain}
+		r.Signer = identity.Key()
+		return records.SignedRevocation{Revocation: r, Statement: testutil.Must(r.Sign(identity, h.cfg.Genesis.Network())), Chain: signer.Chain}
 	}
-	eviction := pki.Ruling{Node: c.stolen.ID, Version: 1, Out: true}
+	eviction := pki.Revocation{Node: c.stolen.ID, Version: 1, Out: true}
 	table := records.NewRevocationTable(h.cfg.Identity.Key(), []records.SignedRevocation{sign(c.retired, eviction)})
 	absent := newAbsentMembers(fakePart[absentHost](h), table, startTime, Saved{})
-	for _, member := range []*view.Contact{c.retired, c.kept, c.stolen} {
+	for _, member := range []*view.MemberRecord{c.retired, c.kept, c.stolen} {
 		absent.recordMember(startTime, member, true)
 	}
 	c.signedRecords = newSignedRecords(fakePart[recordsHost](h), table, absent, startTime, Saved{})
-	c.retirement = sign(h.record, pki.Ruling{Node: c.retired.ID, Version: 1, Out: true, Kept: []pki.ChainPin{c.kept.Chain.Pin()}})
+	c.retirement = sign(h.record, pki.Revocation{Node: c.retired.ID, Version: 1, Out: true, Kept: []pki.ChainPin{c.kept.Chain.Pin()}})
 	c.replacement = sign(h.record, eviction)
 	return c
 }
 
 // push delivers revocation records as a push from the peer.
 func (c retirementCase) push(list ...records.SignedRevocation) {
-	c.takeRecords(startTime, c.peer.ID, Records{Rulings: list}, Hashes{})
+	c.takeRecords(startTime, c.peer.ID, Records{Revocations: list}, Hashes{})
 }
 
 // pullInFlight returns the call for which the only staged batch waits.
 func (c retirementCase) pullInFlight() *call { return c.staged.pulling()[0].call }
 
 // expect checks which members the table admits, and the stages of the batches that still wait.
-func (c retirementCase) expect(t *testing.T, admitted []*view.Contact, stages ...stage) {
+func (c retirementCase) expect(t *testing.T, admitted []*view.MemberRecord, stages ...stage) {
 	t.Helper()
-	for _, member := range []*view.Contact{c.retired, c.kept, c.stolen} {
+	for _, member := range []*view.MemberRecord{c.retired, c.kept, c.stolen} {
 		got, want := c.checkChain(startTime, member.Chain) == nil, slices.Contains(admitted, member)
 		if got != want {
 			t.Fatalf("%s is admitted: got %t, want %t", member.Name, got, want)
@@ -73,9 +73,11 @@ func (c retirementCase) expect(t *testing.T, admitted []*view.Contact, stages ..
 }
 
 // The members that the table admits before the retirement, after it, and after it without its replacement.
-func (c retirementCase) before() []*view.Contact     { return []*view.Contact{c.retired, c.kept} }
-func (c retirementCase) after() []*view.Contact      { return []*view.Contact{c.kept} }
-func (c retirementCase) readmitted() []*view.Contact { return []*view.Contact{c.kept, c.stolen} }
+func (c retirementCase) before() []*view.MemberRecord { return []*view.MemberRecord{c.retired, c.kept} }
+func (c retirementCase) after() []*view.MemberRecord  { return []*view.MemberRecord{c.kept} }
+func (c retirementCase) readmitted() []*view.MemberRecord {
+	return []*view.MemberRecord{c.kept, c.stolen}
+}
 
 // Each subtest takes a retirement into one stage and out of it, as the comment on stage describes.
 func TestStagesOfARetirement(t *testing.T) {
@@ -83,20 +85,20 @@ func TestStagesOfARetirement(t *testing.T) {
 		c := newRetirementCase()
 		c.push(c.replacement, c.retirement)
 		c.expect(t, c.after())
-		if c.fake.enforced != 1 || !c.effects.Save.Changed[Rulings] {
-			t.Errorf("enforced %d times and saved: %t, want once and true", c.fake.enforced, c.effects.Save.Changed[Rulings])
+		if c.fake.enforced != 1 || !c.effects.Save.Changed[Revocations] {
+			t.Errorf("enforced %d times and saved: %t, want once and true", c.fake.enforced, c.effects.Save.Changed[Revocations])
 		}
 	})
 	t.Run("a partial push waits for a pull", func(t *testing.T) {
 		c := newRetirementCase()
 		c.push(c.retirement)
 		c.expect(t, c.before(), awaitingPull)
-		c.pulled(startTime, c.pullInFlight(), PullResponse{Kind: Rulings, Records: Records{Rulings: []records.SignedRevocation{c.replacement}}})
+		c.pulled(startTime, c.pullInFlight(), PullResponse{Kind: Revocations, Records: Records{Revocations: []records.SignedRevocation{c.replacement}}})
 		c.expect(t, c.after())
 	})
 	t.Run("a partial pull from a peer outside the view waits for replacements", func(t *testing.T) {
 		c := newRetirementCase()
-		c.settleRulings(startTime, unknownID(0), []records.SignedRevocation{c.retirement}, onPullEnd)
+		c.settleRevocations(startTime, unknownID(0), []records.SignedRevocation{c.retirement}, onPullEnd)
 		c.expect(t, c.before(), awaitingReplacements)
 	})
 	t.Run("a failed pull discards the push", func(t *testing.T) {
@@ -107,14 +109,14 @@ func TestStagesOfARetirement(t *testing.T) {
 	})
 	t.Run("an offer waits for its last batch", func(t *testing.T) {
 		c := newRetirementCase()
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []records.SignedRevocation{c.retirement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Revocations, Total: 2, Offered: Records{Revocations: []records.SignedRevocation{c.retirement}}})
 		c.expect(t, c.before(), awaitingOffer)
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offset: 1, Offered: Records{Rulings: []records.SignedRevocation{c.replacement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Revocations, Total: 2, Offset: 1, Offered: Records{Revocations: []records.SignedRevocation{c.replacement}}})
 		c.expect(t, c.after())
 	})
 	t.Run("an abandoned offer is discarded", func(t *testing.T) {
 		c := newRetirementCase()
-		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Rulings, Total: 2, Offered: Records{Rulings: []records.SignedRevocation{c.retirement}}})
+		c.receivePull(startTime, c.peer.ID, PullRequest{Kind: Revocations, Total: 2, Offered: Records{Revocations: []records.SignedRevocation{c.retirement}}})
 		c.settleOverdue(startTime.Add(collectLimit + time.Second))
 		c.expect(t, c.before())
 	})
@@ -164,9 +166,9 @@ func (c retirementCase) grantByRetired() []records.SignedGrant {
 // bypass the staging that keeps part of a retirement from readmitting a member.
 func TestOneFunctionAppliesTheRevocationRecordsOfPeers(t *testing.T) {
 	want := map[string][]string{
-		"sr.rulings.Take": {"storeRulings"},
-		"sr.storeRulings": {"takeRulings"},
-		"sr.takeRulings":  {"rule", "settleRulings"}, // rule applies the records that this node signs
+		"sr.revocations.Take": {"storeRevocations"},
+		"sr.storeRevocations": {"takeRevocations"},
+		"sr.takeRevocations":  {"applyRevocation", "settleRevocations"}, // applyRevocation applies the records that this node signs
 	}
 	got := map[string][]string{}
 	inspectSources(t, "*.go", func(_, function string, n ast.Node) {

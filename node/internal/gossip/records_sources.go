@@ -35,14 +35,14 @@ func (sr *signedRecords) crossCheck(now time.Time) {
 	if sr.mode() != pki.Client || len(sr.host.ActivePeers()) == 0 || now.Before(sr.nextCrossCheck) {
 		return
 	}
-	sr.nextCrossCheck = now.Add(max(crossCheckEvery, quietRounds*sr.host.Contact().QuietPace()))
+	sr.nextCrossCheck = now.Add(max(crossCheckEvery, quietRounds*sr.host.MemberRecord().QuietPace()))
 
 	source := sr.otherServer() // one for all kinds, to save connections
 	if source == nil {
 		return
 	}
 	for _, kind := range slices.Backward(accessKinds) {
-		inUse := kind == Rulings || sr.tables[kind].hash() != 0
+		inUse := kind == Revocations || sr.tables[kind].hash() != 0
 		if inUse {
 			sr.pull(now, kind, source.ID, Records{})
 		}

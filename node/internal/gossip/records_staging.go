@@ -57,7 +57,7 @@ type stagedBatch struct {
 
 // staging holds every access record that a peer has sent and this node has not applied yet. Part of
 // what a signer has signed can grant access that the whole would not. Records are enforced,
-// forwarded and saved only once settleRulings or their table's take function has them.
+// forwarded and saved only once settleRevocations or their table's take function has them.
 type staging struct {
 	batches []*stagedBatch // oldest first
 }
@@ -110,10 +110,10 @@ func (s *staging) expireOffers(now time.Time) {
 	s.remove(func(b *stagedBatch) bool { return b.stage == awaitingOffer && now.Sub(b.since) > collectLimit })
 }
 
-// rulingsIn returns the revocation records of all the batches.
-func rulingsIn(batches []*stagedBatch) (list []records.SignedRevocation) {
+// revocationsIn returns the revocation records of all the batches.
+func revocationsIn(batches []*stagedBatch) (list []records.SignedRevocation) {
 	for _, b := range batches {
-		list = append(list, b.Rulings...)
+		list = append(list, b.Revocations...)
 	}
 	return list
 }

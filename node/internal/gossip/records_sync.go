@@ -202,7 +202,7 @@ func (sr *signedRecords) pullFailed(now time.Time, c *call) {
 // decide who may send them.
 func (sr *signedRecords) hashesFor(batch Records) (h Hashes) {
 	if len(batch.Broadcasts) > 0 {
-		h[Rulings], h[Grants] = sr.rulings.Hash(), sr.grants.Hash()
+		h[Revocations], h[Grants] = sr.revocations.Hash(), sr.grants.Hash()
 	}
 	return h
 }

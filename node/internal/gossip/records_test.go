@@ -11,7 +11,7 @@ import (
 )
 
 // kindNames holds the name of each kind's RPC.
-var kindNames = [NumRecordKinds]string{"Nominations", "Rulings", "Revocations", "Broadcasts", "Grants"}
+var kindNames = [NumRecordKinds]string{"Nominations", "Revocations", "CertRevocations", "Broadcasts", "Grants"}
 
 // A recordCase is what TestRecordKinds needs to know about one kind of record.
 type recordCase struct {
@@ -31,17 +31,17 @@ var recordCases = [NumRecordKinds]recordCase{
 		held:     func(tn *testNode) int { return len(tn.records.tokens.Nominations()) },
 		pullOnly: true,
 	},
-	Rulings: {
-		sign: func(tn *testNode) error {
-			return tn.Rule(tn.nw.now, tn.signRuling(pki.Ruling{Node: unknownID(len(tn.records.rulings.All())), Out: true, Version: 1}).Statement)
-		},
-		held: func(tn *testNode) int { return len(tn.records.rulings.All()) },
-	},
 	Revocations: {
+		sign: func(tn *testNode) error {
+			return tn.ApplyRevocation(tn.nw.now, tn.signRevocation(pki.Revocation{Node: unknownID(len(tn.records.revocations.All())), Out: true, Version: 1}).Statement)
+		},
+		held: func(tn *testNode) int { return len(tn.records.revocations.All()) },
+	},
+	CertRevocations: {
 		sign: func(tn *testNode) error { // for a member outside the view, whose record does not spread by itself
 			c := tn.fakeMember(len(tn.records.revoked.All()))
 			c.MinEpoch = uint64(tn.nw.now.Unix())
-			tn.records.takeRevocations(tn.nw.now, tn.ID(), c)
+			tn.records.takeCertRevocations(tn.nw.now, tn.ID(), c)
 			return nil
 		},
 		held:     func(tn *testNode) int { return len(tn.records.revoked.All()) },

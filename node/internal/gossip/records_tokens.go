@@ -17,8 +17,8 @@ type (
 	// NominateRequest holds the options for issuing a token.
 	NominateRequest = records.TokenRequest
 
-	// SealedNomination is a nomination together with its signature.
-	SealedNomination = records.SignedNomination
+	// SignedNomination is a nomination together with its signature.
+	SignedNomination = records.SignedNomination
 )
 
 // newTokens returns the token table, which treats the peers in the view as members.
@@ -32,7 +32,7 @@ func (sr *signedRecords) newTokens(now time.Time, saved Saved) *records.Nominati
 			return pki.Chain{}, false
 		},
 		Out: func(c pki.Chain) error {
-			_, err := sr.rulings.Set().Judge(c)
+			_, err := sr.revocations.Set().Judge(c)
 			return err
 		},
 	}, now, saved.Nominations, saved.Claims)
@@ -92,7 +92,7 @@ func (sr *signedRecords) nominate(now time.Time, req NominateRequest) (pki.Token
 	}
 
 	g := pki.Grant{
-		Token: token.ID(), Version: pki.Ruling{}.Next(now), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
+		Token: token.ID(), Version: pki.Revocation{}.Next(now), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
 		Until: cmp.Or(token.Ends(), n.NotAfter), // see keepGrant
 	}
 	if err := sr.signGrants(now, g); err != nil { // no one learns the token's secret
@@ -149,7 +149,7 @@ func (sr *signedRecords) admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 		sr.emit(KindRefused, Warning, c.Binding.Joiner, "token %s, presented to %s: %v",
 			c.Binding.Token, c.Binding.Acceptor.Short(), err)
 		refusal, ok := errors.AsType[*pki.Refusal](err)
-		sr.effects.Notices[len(sr.effects.Notices)-1].Unproven = ok && !refusal.Proven
+		sr.effects.Events[len(sr.effects.Events)-1].Unproven = ok && !refusal.Proven
 		return chain, err
 	}
 	_ = sr.keepGrant(now, chain) // keepUsedGrants tries again
@@ -188,21 +188,21 @@ func (sr *signedRecords) issueStandingToken(now time.Time, req NominateRequest) 
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, sr.issuerAdvice())
 	}
 	network := sr.cfg.Genesis.Network()
-	token, ruling, err := pki.NewStanding(sr.cfg.Secrets, sr.cfg.Identity, sr.cfg.Chain, network, req.Mode, now, req.Life, req.Label, req.Addresses)
+	token, revocation, err := pki.NewStanding(sr.cfg.Secrets, sr.cfg.Identity, sr.cfg.Chain, network, req.Mode, now, req.Life, req.Label, req.Addresses)
 	if err != nil {
 		return fail(err)
 	}
-	signed, err := ruling.Seal(sr.cfg.Identity, network)
+	signed, err := revocation.Sign(sr.cfg.Identity, network)
 	if err != nil {
 		return fail(err)
 	}
-	if err := sr.rule(now, signed); err != nil {
+	if err := sr.applyRevocation(now, signed); err != nil {
 		return fail(err)
 	}
 	sr.emit(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, valid for %s",
-		ruling.Token, ruling.Mode, pki.Span(int64(req.Life.Seconds())))
+		revocation.Token, revocation.Mode, pki.Span(int64(req.Life.Seconds())))
 	return token, pki.Nomination{
-		Network: network, Nominator: ruling.Sealer, TokenKey: token.Key(), Mode: ruling.Mode,
-		NotBefore: now.Unix(), NotAfter: ruling.Joins, Label: ruling.Name,
+		Network: network, Nominator: revocation.Signer, TokenKey: token.Key(), Mode: revocation.Mode,
+		NotBefore: now.Unix(), NotAfter: revocation.Joins, Label: revocation.Name,
 	}, nil
 }

@@ -189,7 +189,7 @@ func (nw *replayNetwork) driveRelays() {
 			case !nw.streams[stream] || nw.random.IntN(10) == 0:
 				state := RelayState{Dialed: record.Addresses[0], RegisterPort: 2, Throttled: nw.random.IntN(20) == 0}
 				edge.step(func() { edge.RelayUp(nw.now, record.ID, state) })
-				relay.step(func() { relay.EdgeAttached(nw.now, edge.Contact()) })
+				relay.step(func() { relay.EdgeAttached(nw.now, edge.MemberRecord()) })
 			}
 			nw.streams[stream] = works
 		}
@@ -228,11 +228,11 @@ func (nw *replayNetwork) operate(tn *testNode) {
 	id := other.identity.ID()
 	switch nw.random.IntN(12) {
 	case 0:
-		nw.rule(tn, RuleRequest{Peer: id, Force: true})
+		nw.applyRevocation(tn, RevocationRequest{Peer: id, Force: true})
 	case 1, 2:
-		nw.rule(tn, RuleRequest{Peer: id, Force: true, KeepOthers: true, Reinstate: nw.random.IntN(2) == 0})
+		nw.applyRevocation(tn, RevocationRequest{Peer: id, Force: true, KeepOthers: true, Reinstate: nw.random.IntN(2) == 0})
 	case 3, 4:
-		nw.rule(tn, RuleRequest{Peer: id, Vouch: true})
+		nw.applyRevocation(tn, RevocationRequest{Peer: id, Vouch: true})
 	case 5:
 		plan, err := tn.PlanRoles(now, access.RoleRequest{Peer: id, Roles: web, MayGrant: web}, access.New(tn.Facts(now, nil)))
 		nw.record(err, tn.SignGrants(now, plan.Unsigned()...))
@@ -250,7 +250,7 @@ func (nw *replayNetwork) operate(tn *testNode) {
 		nw.record(tn.Forget(now, id, tn.ID(), tn.chain.Mode()))
 	case 9:
 		nw.record(tn.Rotate(now))
-		nw.record(tn.RevokeLeaves(now))
+		nw.record(tn.RevokeCertificates(now))
 	case 10:
 		tn.Rejected(now, id, "evicted")
 	case 11:
@@ -259,15 +259,15 @@ func (nw *replayNetwork) operate(tn *testNode) {
 	}
 }
 
-// rule plans, signs and applies an eviction or a vouch.
-func (nw *replayNetwork) rule(tn *testNode, req RuleRequest) {
+// applyRevocation plans, signs and applies an eviction or a vouch.
+func (nw *replayNetwork) applyRevocation(tn *testNode, req RevocationRequest) {
 	plan, err := tn.Plan(nw.now, req, nil)
 	nw.record(err, plan.Warnings)
 	if err != nil {
 		return
 	}
-	signed := lists.Map(plan.Rulings, func(r pki.Ruling) pki.Envelope { return testutil.Must(r.Seal(tn.identity, nw.genesis.Network())) })
-	nw.record(tn.SignGrants(nw.now, plan.Unsigned()...), tn.Rule(nw.now, signed...))
+	signed := lists.Map(plan.Revocations, func(r pki.Revocation) pki.Envelope { return testutil.Must(r.Sign(tn.identity, nw.genesis.Network())) })
+	nw.record(tn.SignGrants(nw.now, plan.Unsigned()...), tn.ApplyRevocation(nw.now, signed...))
 }
 
 // inspect records what a driver can read from a node.

@@ -28,8 +28,8 @@ type Follow struct {
 	Request   ProbeRequest
 }
 
-// A StreamedBeat is the next response on the stream of this node's follower.
-type StreamedBeat struct {
+// A StreamedHeartbeat is the next response on the stream of this node's follower.
+type StreamedHeartbeat struct {
 	To       pki.ID
 	Response ProbeResponse
 }
@@ -43,11 +43,11 @@ type following struct {
 
 // follower is the sending end of a stream.
 type follower struct {
-	id      pki.ID // zero if there is none
-	contact uint16 // as in a ProbeRequest
-	began   time.Time
-	sent    time.Time
-	due     time.Time // the next heartbeat is sent by then, even without a round
+	id             pki.ID // zero if there is none
+	recordSequence uint16 // as in a ProbeRequest
+	began          time.Time
+	sent           time.Time
+	due            time.Time // the next heartbeat is sent by then, even without a round
 }
 
 // ringPace returns the time between two streamed heartbeats. All members of an idle network agree on it.
@@ -67,7 +67,7 @@ func (m *Machine) follow(now time.Time, id pki.ID) {
 		return
 	}
 	m.following = following{id: id, asked: now}
-	m.effects.Follow = &Follow{To: id, Addresses: m.Addresses(id), Request: ProbeRequest{Contact: lowSequence(e.Contact)}}
+	m.effects.Follow = &Follow{To: id, Addresses: m.Addresses(id), Request: ProbeRequest{RecordSequence: lowSequence(e.MemberRecord)}}
 }
 
 // follows reports whether a stream makes the ring probe of a peer unnecessary.
@@ -84,7 +84,7 @@ func (m *Machine) Streamed(now time.Time, from pki.ID, resp ProbeResponse) {
 	if from != m.following.id {
 		return
 	}
-	m.NoteContact(now)
+	m.NoteHeard(now)
 	m.detector.HeardAnswer(now, from, time.Time{})
 	m.following.overdue = now.Add(m.ringPace() + streamGrace)
 	m.probed(now, &call{to: from, begun: now}, resp)
@@ -107,7 +107,7 @@ func (m *Machine) AcceptFollower(now time.Time, from pki.ID, req ProbeRequest) b
 	if !m.mayStream(now) || !liveness.Monitored(m.view.Get(from)) {
 		return false
 	}
-	m.follower = follower{id: from, contact: req.Contact, began: now}
+	m.follower = follower{id: from, recordSequence: req.RecordSequence, began: now}
 	m.streamHeartbeat(now)
 	m.follower.sent = time.Time{} // the next round sends one too, so that the others coincide with heartbeats
 	return true
@@ -126,18 +126,18 @@ func (m *Machine) streamEarly(now time.Time) {
 // streamHeartbeat sends this node's heartbeat to its follower, or ends the stream.
 func (m *Machine) streamHeartbeat(now time.Time) {
 	f := m.follower
-	resp := m.probeResponse(now, f.contact)
+	resp := m.probeResponse(now, f.recordSequence)
 	resp.Suspected = m.doubts(f.id)
 	continues := m.mayStream(now) && !resp.Suspected && now.Sub(f.began) < streamLife
 	if continues || resp.Suspected {
-		m.effects.Streamed = &StreamedBeat{To: f.id, Response: resp}
+		m.effects.Streamed = &StreamedHeartbeat{To: f.id, Response: resp}
 	}
 	if !continues {
 		m.follower = follower{}
 		return
 	}
 
-	m.follower.contact = lowSequence(m.ownRecord)
+	m.follower.recordSequence = lowSequence(m.ownRecord)
 	m.follower.sent = now
 	m.follower.due = now.Add(m.ringPace() + streamGrace/2) // normally, a heartbeat comes first
 

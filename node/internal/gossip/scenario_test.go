@@ -56,7 +56,7 @@ const dashes = "----\n"
 
 // play runs a scenario, and returns its text with the actual output in place of the expected one.
 func play(t *testing.T, text string) string {
-	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, records: map[string]*view.Contact{}}
+	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, records: map[string]*view.MemberRecord{}}
 	var out []string
 	for part := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
 		commands, _, _ := strings.Cut(part+"\n", dashes)
@@ -81,8 +81,8 @@ type script struct {
 	nw      *testNetwork
 	out     []string
 	tokens  map[string]pki.Token
-	records map[string]*view.Contact // stored by keep and twin
-	joiners []string                 // names of joiners that are not nodes of the test network
+	records map[string]*view.MemberRecord // stored by keep and twin
+	joiners []string                      // names of joiners that are not nodes of the test network
 	claims  int
 	watch   []string
 }
@@ -125,13 +125,13 @@ func (s *script) printEvents() {
 }
 
 // sortRuns sorts consecutive events of one kind by peer name, because their order depends on chance.
-func sortRuns(list []Notice) {
+func sortRuns(list []Event) {
 	for len(list) > 0 {
 		n := 1
 		for n < len(list) && list[n].Kind == list[0].Kind {
 			n++
 		}
-		slices.SortStableFunc(list[:n], func(a, b Notice) int { return cmp.Compare(a.Name, b.Name) })
+		slices.SortStableFunc(list[:n], func(a, b Event) int { return cmp.Compare(a.Name, b.Name) })
 		list = list[n:]
 	}
 }
@@ -178,12 +178,12 @@ func (s *script) claim(a *testNode, token pki.Token, joiner string, args []strin
 	if option(args, "network", "") != "" {
 		b.Network[0] ^= 1
 	}
-	tokenSeal, identitySeal, err := token.Claim(who, b)
+	tokenSignature, identitySignature, err := token.Claim(who, b)
 	if err != nil {
 		s.nw.t.Fatal(err)
 	}
 	if option(args, "seal", "") == "broken" {
-		tokenSeal[0] ^= 1
+		tokenSignature[0] ^= 1
 	}
-	return pki.Claim{Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: who.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal}
+	return pki.Claim{Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: who.Key(), TokenSignature: tokenSignature, IdentitySignature: identitySignature}
 }

@@ -29,9 +29,9 @@ type Visit struct {
 	Timeout  time.Duration
 }
 
-// A Service is a seed address: a DNS name, load balancer or Kubernetes Service that leads to some
+// A SeedAddress is a seed address: a DNS name, load balancer or Kubernetes SeedAddress that leads to some
 // member of the network.
-type Service struct {
+type SeedAddress struct {
 	Address string    // host:port
 	Origin  string    // "config", "added", or "peers" if only peers advertise it
 	At      time.Time // when the address was last dialed; zero if never
@@ -45,28 +45,28 @@ type Service struct {
 	pending bool
 }
 
-// services holds this node's seed addresses, sorted by address.
-type services struct{ entries []Service }
+// seedAddresses holds this node's seed addresses, sorted by address.
+type seedAddresses struct{ entries []SeedAddress }
 
-func newServices(configured, added []string, now time.Time) *services {
-	s := &services{}
+func newSeedAddresses(configured, added []string, now time.Time) *seedAddresses {
+	s := &seedAddresses{}
 	for _, a := range configured {
-		s.add(Service{Address: a, Origin: "config", next: now})
+		s.add(SeedAddress{Address: a, Origin: "config", next: now})
 	}
 	for _, a := range added {
-		s.add(Service{Address: a, Origin: "added", next: now})
+		s.add(SeedAddress{Address: a, Origin: "added", next: now})
 	}
 	return s
 }
 
-func (s *services) find(address string) (int, bool) {
-	return slices.BinarySearchFunc(s.entries, address, func(e Service, a string) int { return strings.Compare(e.Address, a) })
+func (s *seedAddresses) find(address string) (int, bool) {
+	return slices.BinarySearchFunc(s.entries, address, func(e SeedAddress, a string) int { return strings.Compare(e.Address, a) })
 }
 
 // add inserts e and reports whether it did. It does not if the address is listed already or the list is full.
-func (s *services) add(e Service) bool {
+func (s *seedAddresses) add(e SeedAddress) bool {
 	i, ok := s.find(e.Address)
-	if !ok && len(s.entries) < view.MaxServices {
+	if !ok && len(s.entries) < view.MaxSeeds {
 		s.entries = slices.Insert(s.entries, i, e)
 		return true
 	}
@@ -74,12 +74,12 @@ func (s *services) add(e Service) bool {
 }
 
 // addresses returns the seed addresses for this node's member record.
-func (s *services) addresses() []string {
-	return lists.Map(s.entries, func(e Service) string { return e.Address })
+func (s *seedAddresses) addresses() []string {
+	return lists.Map(s.entries, func(e SeedAddress) string { return e.Address })
 }
 
 // added returns the addresses that an operator added, which are saved.
-func (s *services) added() (out []string) {
+func (s *seedAddresses) added() (out []string) {
 	for _, e := range s.entries {
 		if e.Origin == "added" {
 			out = append(out, e.Address)
@@ -88,18 +88,18 @@ func (s *services) added() (out []string) {
 	return out
 }
 
-// dialServices dials the seed addresses that are due.
-func (m *Machine) dialServices(now time.Time) {
-	for i := range m.services.entries {
-		m.dialService(now, &m.services.entries[i])
+// dialSeedAddresses dials the seed addresses that are due.
+func (m *Machine) dialSeedAddresses(now time.Time) {
+	for i := range m.seedAddresses.entries {
+		m.dialSeedAddress(now, &m.seedAddresses.entries[i])
 	}
 	m.dialSeeds(now)
 	m.dialReplaced(now)
 	m.searchNames(now)
 }
 
-// dialService asks the driver to dial one seed address, if that is due and no dial of it is in flight.
-func (m *Machine) dialService(now time.Time, s *Service) {
+// dialSeedAddress asks the driver to dial one seed address, if that is due and no dial of it is in flight.
+func (m *Machine) dialSeedAddress(now time.Time, s *SeedAddress) {
 	if s.pending || now.Before(s.next) {
 		return
 	}
@@ -126,8 +126,8 @@ func (m *Machine) seedDial(now time.Time, address string) Visit {
 
 // recordSeedDial stores the result of a seed dial.
 func (m *Machine) recordSeedDial(now time.Time, address string, who pki.ID, reason string) {
-	if i, ok := m.services.find(address); ok {
-		s := &m.services.entries[i]
+	if i, ok := m.seedAddresses.find(address); ok {
+		s := &m.seedAddresses.entries[i]
 		s.pending = false
 		s.At = now
 		s.Last = who
@@ -142,13 +142,13 @@ func (m *Machine) recordSeedDial(now time.Time, address string, who pki.ID, reas
 func (m *Machine) Visited(now time.Time, address string, who pki.ID, resp JoinResponse) {
 	m.recordSeedDial(now, address, who, "")
 	m.renewal.accepted = m.renewal.accepted || who != m.ID()
-	if who == m.ID() || resp.Contact == nil || resp.Contact.ID != who {
+	if who == m.ID() || resp.MemberRecord == nil || resp.MemberRecord.ID != who {
 		return
 	}
 	resp.Observed = ""
-	m.learn(now, who, resp.Contact)
+	m.learn(now, who, resp.MemberRecord)
 	m.joined(now, &call{to: who}, resp)
-	m.partUnlessActive(now, resp.Contact)
+	m.partUnlessActive(now, resp.MemberRecord)
 }
 
 // VisitFailed records a failed seed dial.
@@ -157,48 +157,48 @@ func (m *Machine) VisitFailed(now time.Time, address, why string) {
 	delete(m.search.dialed, address)
 }
 
-// AddService permanently adds a seed address and reports whether it is new. If there are too many,
+// AddSeed permanently adds a seed address and reports whether it is new. If there are too many,
 // it fails and changes nothing.
-func (m *Machine) AddService(now time.Time, address string) (bool, error) {
-	if _, ok := m.services.find(address); ok {
+func (m *Machine) AddSeed(now time.Time, address string) (bool, error) {
+	if _, ok := m.seedAddresses.find(address); ok {
 		return false, nil
 	}
-	if !m.services.add(Service{Address: address, Origin: "added", next: now}) {
-		return false, fmt.Errorf("add seed address %q: too many seed addresses (limit %d)", address, view.MaxServices)
+	if !m.seedAddresses.add(SeedAddress{Address: address, Origin: "added", next: now}) {
+		return false, fmt.Errorf("add seed address %q: too many seed addresses (limit %d)", address, view.MaxSeeds)
 	}
-	return true, m.servicesChanged(now)
+	return true, m.seedAddressesChanged(now)
 }
 
-// RemoveService undoes AddService. It does not remove configured addresses.
-func (m *Machine) RemoveService(now time.Time, address string) (bool, error) {
-	i, ok := m.services.find(address)
-	if !ok || m.services.entries[i].Origin != "added" {
+// RemoveSeed undoes AddService. It does not remove configured addresses.
+func (m *Machine) RemoveSeed(now time.Time, address string) (bool, error) {
+	i, ok := m.seedAddresses.find(address)
+	if !ok || m.seedAddresses.entries[i].Origin != "added" {
 		return false, nil
 	}
-	m.services.entries = slices.Delete(m.services.entries, i, i+1)
-	return true, m.servicesChanged(now)
+	m.seedAddresses.entries = slices.Delete(m.seedAddresses.entries, i, i+1)
+	return true, m.seedAddressesChanged(now)
 }
 
-// servicesChanged saves the added seed addresses, brings the next check forward and publishes a member record.
-func (m *Machine) servicesChanged(now time.Time) error {
-	m.effects.Save.Services, m.effects.Save.ServicesChanged = m.services.added(), true
+// seedAddressesChanged saves the added seed addresses, brings the next check forward and publishes a member record.
+func (m *Machine) seedAddressesChanged(now time.Time) error {
+	m.effects.Save.AddedSeeds, m.effects.Save.AddedSeedsChanged = m.seedAddresses.added(), true
 	m.nextCheck = now
 	return m.publish(now)
 }
 
-// Services returns this node's seed addresses and those that only peers advertise.
-func (m *Machine) Services() []Service {
-	out := slices.Clone(m.services.entries)
+// SeedAddresses returns this node's seed addresses and those that only peers advertise.
+func (m *Machine) SeedAddresses() []SeedAddress {
+	out := slices.Clone(m.seedAddresses.entries)
 	for _, a := range m.peerSeeds(math.MaxInt) {
-		out = append(out, Service{Address: a, Origin: "peers"})
+		out = append(out, SeedAddress{Address: a, Origin: "peers"})
 	}
 	for i := range out {
 		for _, e := range m.view.Entries() {
-			if slices.Contains(e.Services, out[i].Address) {
+			if slices.Contains(e.Seeds, out[i].Address) {
 				out[i].ToldBy = append(out[i].ToldBy, e.ID)
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b Service) int { return strings.Compare(a.Address, b.Address) })
+	slices.SortFunc(out, func(a, b SeedAddress) int { return strings.Compare(a.Address, b.Address) })
 	return out
 }

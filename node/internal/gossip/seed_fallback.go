@@ -10,7 +10,7 @@ import (
 )
 
 // MaxSeeds limits the seeds that a node keeps.
-const MaxSeeds = view.MaxServices + pki.MaxTokenAddresses
+const MaxSeeds = view.MaxSeeds + pki.MaxTokenAddresses
 
 const (
 	seedEvery = 2 * time.Second // between seed dials while there is no active peer
@@ -37,19 +37,19 @@ type seeds struct {
 // peer, then the second, so that no peer crowds out the others.
 func (m *Machine) peerSeeds(limit int) (out []string) {
 	seen := map[string]bool{}
-	for _, s := range m.services.entries {
+	for _, s := range m.seedAddresses.entries {
 		seen[s.Address] = true
 	}
-	for k := range view.MaxServices {
+	for k := range view.MaxSeeds {
 		more := false
 		for _, e := range m.view.Entries() {
 			if len(out) == limit {
 				return out
 			}
-			more = more || k+1 < len(e.Services)
-			if k < len(e.Services) && !seen[e.Services[k]] {
-				seen[e.Services[k]] = true
-				out = append(out, e.Services[k])
+			more = more || k+1 < len(e.Seeds)
+			if k < len(e.Seeds) && !seen[e.Seeds[k]] {
+				seen[e.Seeds[k]] = true
+				out = append(out, e.Seeds[k])
 			}
 		}
 		if !more {
@@ -61,7 +61,7 @@ func (m *Machine) peerSeeds(limit int) (out []string) {
 
 // Seeds updates and returns the seeds: those that peers advertise now, then older ones that fit.
 func (m *Machine) Seeds() []Seed {
-	m.seeds.add(lists.Map(m.peerSeeds(view.MaxServices), func(a string) Seed { return Seed{Address: a} }))
+	m.seeds.add(lists.Map(m.peerSeeds(view.MaxSeeds), func(a string) Seed { return Seed{Address: a} }))
 	return m.seeds.list
 }
 
@@ -72,7 +72,7 @@ func (m *Machine) Remember(addresses []string) {
 
 // add prepends seeds, and drops the oldest of each kind beyond its limit.
 func (s *seeds) add(newer []Seed) {
-	capacity := map[bool]int{false: view.MaxServices, true: pki.MaxTokenAddresses} // by Seed.Register
+	capacity := map[bool]int{false: view.MaxSeeds, true: pki.MaxTokenAddresses} // by Seed.Register
 	kept := make([]Seed, 0, MaxSeeds)
 	for _, seed := range slices.Concat(newer, s.list) {
 		if capacity[seed.Register] > 0 && !slices.Contains(kept, seed) {

@@ -44,7 +44,7 @@ func TestSearchDialsOnlyTrustedNames(t *testing.T) {
 	b.Remember([]string{"acceptor.example:7402", "198.51.100.7:7402"})
 	other := b.fakeMember(50)
 	other.Addresses = []string{"other.example:7401"}
-	other.Services = []string{"victim.example:443"}
+	other.Seeds = []string{"victim.example:443"}
 	b.putMember(other, view.Dead).Since = startTime
 	b.cache.keep(startTime, other)
 	b.Seeds()
@@ -66,8 +66,8 @@ func TestSearchDialsOnlyTrustedNames(t *testing.T) {
 	}
 
 	e := b.Held(relay)
-	e.Services = []string{"198.51.100.8:1", "a:1", "b:1", "c:1", "d:1", "e:1"}
-	b.cache.keep(now, e.Contact)
+	e.Seeds = []string{"198.51.100.8:1", "a:1", "b:1", "c:1", "d:1", "e:1"}
+	b.cache.keep(now, e.MemberRecord)
 	b.RelayUp(now, relay, RelayState{})
 	b.RelayDown(now, relay, "timeout", false)
 	e.State = view.Dead

@@ -78,7 +78,7 @@ func (m *Machine) namesToSearch(now time.Time) (names []Seed, lostAt time.Time) 
 			continue
 		}
 		lostAt = latest(lostAt, relay.at)
-		own := lists.Filter(slices.Concat(relay.record.Addresses, relay.record.Services), isName)
+		own := lists.Filter(slices.Concat(relay.record.Addresses, relay.record.Seeds), isName)
 		for _, address := range own[:min(len(own), maxRelayNames)] {
 			add(Seed{Address: address})
 		}
@@ -87,7 +87,7 @@ func (m *Machine) namesToSearch(now time.Time) (names []Seed, lostAt time.Time) 
 		return nil, lostAt
 	}
 
-	for _, address := range m.services.addresses() {
+	for _, address := range m.seedAddresses.addresses() {
 		add(Seed{Address: address})
 	}
 	for _, seed := range m.seeds.list {

@@ -20,9 +20,9 @@ func (m *Machine) newIncarnation(now time.Time) error {
 	oldOwn := m.own
 	oldChain, oldHeartbeat := m.hashChain, m.heartbeat
 	m.own.Incarnation = nextCounter(m.own.Incarnation, now)
-	chain, err := view.NewLadder(m.cfg.Secrets, m.ID(), m.own.Incarnation)
+	chain, err := view.NewHashChain(m.cfg.Secrets, m.ID(), m.own.Incarnation)
 	if err == nil {
-		m.hashChain, m.heartbeat = chain, view.Beat{}
+		m.hashChain, m.heartbeat = chain, view.Heartbeat{}
 		err = m.publish(now)
 	}
 	if err != nil {
@@ -36,17 +36,17 @@ func (m *Machine) newIncarnation(now time.Time) error {
 // publish signs and spreads a new member record. On error, the old one remains.
 func (m *Machine) publish(now time.Time) error {
 	sequence := max(m.own.Sequence+1, uint64(max(0, now.UnixMilli())))
-	certExpiry := now.Add(m.cfg.LeafLife).Unix() // the driver issues a new epoch's certificate now
+	certExpiry := now.Add(m.cfg.CertificateLife).Unix() // the driver issues a new epoch's certificate now
 	if m.ownRecord != nil && m.ownRecord.Epoch == m.own.Epoch {
-		certExpiry = m.ownRecord.LeafEnds
+		certExpiry = m.ownRecord.CertificateEnds
 	}
 
-	c, err := m.cfg.Seal(view.Contact{
-		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.LeafLife).Unix(),
+	c, err := m.cfg.Sign(view.MemberRecord{
+		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.CertificateLife).Unix(),
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
-		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.announcesLeave(), Tags: m.cfg.Tags,
+		Addresses: m.cfg.Addresses, Seeds: m.seedAddresses.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.announcesLeave(), Tags: m.cfg.Tags,
 		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
-		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered, LeaveProof: m.leaveProof(),
+		CertificateEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered, LeaveProof: m.leaveProof(),
 		Release: m.cfg.Release, Capacity: m.cfg.Capacity,
 	})
 	if err != nil {
@@ -57,7 +57,7 @@ func (m *Machine) publish(now time.Time) error {
 	m.ownRecord = c
 	m.pace.features = m.features(now)
 	m.detector.Quiet = c.QuietPace()
-	m.distances.Quiet = m.quiet()
+	m.latencies.Quiet = m.quiet()
 	own := m.own
 	m.effects.Save.Own = &own
 
@@ -80,9 +80,9 @@ func (m *Machine) announceToActive(now time.Time) {
 // announceTo sends this node's member record to one peer.
 func (m *Machine) announceTo(now time.Time, id pki.ID) {
 	if m.mode() == pki.Client {
-		m.send(now, id, JoinRequest{Contact: m.ownRecord})
+		m.send(now, id, JoinRequest{MemberRecord: m.ownRecord})
 	} else {
-		m.send(now, id, PushRequest{Contacts: []*view.Contact{m.ownRecord}})
+		m.send(now, id, PushRequest{MemberRecords: []*view.MemberRecord{m.ownRecord}})
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 // No record of a suspended node says that it has left, or reveals the secret that would prove it.
 func TestSuspendAnnouncesNoLeave(t *testing.T) {
 	nw, peer, tn := convergedPair(t)
-	before := tn.Contact()
+	before := tn.MemberRecord()
 	tn.sent = map[string]int{}
 	tn.step(func() { tn.Suspend(nw.now) })
 	tn.step(func() { tn.Leave(nw.now) })
-	if tn.Contact() != before || len(tn.sent) > 0 {
-		t.Errorf("got the record %+v and the requests %v, want neither", tn.Contact(), tn.sent)
+	if tn.MemberRecord() != before || len(tn.sent) > 0 {
+		t.Errorf("got the record %+v and the requests %v, want neither", tn.MemberRecord(), tn.sent)
 	}
 
 	tn.step(func() {
@@ -28,7 +28,7 @@ func TestSuspendAnnouncesNoLeave(t *testing.T) {
 	nw.advance(100 * time.Millisecond)
 	got := peer.view.Get(tn.ID())
 	if got.Sequence == before.Sequence || got.Left || got.LeaveProof != before.LeaveProof || got.State != view.Alive {
-		t.Errorf("the peer has the record %+v in the state %s, want a later one without a leave", got.Contact, got.State)
+		t.Errorf("the peer has the record %+v in the state %s, want a later one without a leave", got.MemberRecord, got.State)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestRapidRestartsAreNoStall(t *testing.T) {
 			}
 
 			for _, peer := range nw.nodes[:2] {
-				judged := slices.ContainsFunc(peer.events, func(n Notice) bool { return n.Kind == KindDead })
+				judged := slices.ContainsFunc(peer.events, func(n Event) bool { return n.Kind == KindDead })
 				if judged == publishes {
 					t.Errorf("seed %d, heartbeats %t: %s declared it dead: got %t, want %t", seed, publishes, peer.name, judged, !publishes)
 				}

@@ -40,7 +40,7 @@ func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
-	own, err := m.ownSummary.Next(s, m.own.Incarnation, m.cfg.SealSummary)
+	own, err := m.ownSummary.Next(s, m.own.Incarnation, m.cfg.SignSummary)
 	if err != nil {
 		return err
 	}

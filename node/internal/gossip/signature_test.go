@@ -12,14 +12,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// sealSummary simulates signing a data signature.
-func (tn *testNode) sealSummary(s signature.Statement) (*view.Summary, error) {
+// signSummary simulates signing a data signature.
+func (tn *testNode) signSummary(s signature.Statement) (*view.Summary, error) {
 	return view.NewSummary(s, pki.Envelope{Key: tn.identity.Key(), Payload: s.AppendBinary(nil)}), nil
 }
 
 // publishManually stops the node's timer heartbeats, so that only Publish produces them.
 func (tn *testNode) publishManually() {
-	tn.cfg.SealSummary, tn.nextHeartbeat = tn.sealSummary, time.Time{}
+	tn.cfg.SignSummary, tn.nextHeartbeat = tn.signSummary, time.Time{}
 }
 
 // signatureOf returns a data signature of three samples with the given mean.
@@ -72,7 +72,7 @@ func TestOnlyPublishProducesHeartbeats(t *testing.T) {
 	}
 
 	// Use up the hash chain. The unchanged data signature is not signed again for the new incarnation.
-	for range view.LadderLength + 1 {
+	for range view.HashChainLength + 1 {
 		a.mustPublish(t, signatureOf(1))
 	}
 	if a.ownSummary.Full().Version != 1 || a.ownSummary.Full().Incarnation >= a.own.Incarnation {
@@ -106,7 +106,7 @@ func TestSignaturesSpread(t *testing.T) {
 	divergencesMatch := func() bool {
 		for i, a := range nw.nodes {
 			for k, b := range nw.nodes {
-				got, ok := a.ownSummary.Distance(testutil.Must(a.entryOf(b)))
+				got, ok := a.ownSummary.Divergence(testutil.Must(a.entryOf(b)))
 				// The means of nodes i and k differ by i-k in one of two dimensions, and their histograms are equal.
 				scaled := math.Abs(float64(i-k)) / math.Sqrt2
 				if i != k && (!ok || math.Abs(got-scaled/(1+scaled)/2) > 1e-6) {
@@ -154,7 +154,7 @@ func TestSignaturesSpread(t *testing.T) {
 	// One node clears its data.
 	nw.nodes[1].mustPublish(t, signature.Signature{})
 	nw.advance(10 * time.Second)
-	if _, ok := nw.nodes[0].ownSummary.Distance(testutil.Must(nw.nodes[0].entryOf(nw.nodes[1]))); ok {
+	if _, ok := nw.nodes[0].ownSummary.Divergence(testutil.Must(nw.nodes[0].entryOf(nw.nodes[1]))); ok {
 		t.Error("a peer without samples has a divergence")
 	}
 	if s := nw.nodes[0].Snapshot(nw.now); !s.Published || s.Signature.Count != 3 {
@@ -179,7 +179,7 @@ func TestOnlyNewerSignatureOfSenderIsAccepted(t *testing.T) {
 	a, liar, victim := nw.nodes[0], nw.nodes[1], nw.nodes[2]
 	// send has the liar send a data signature that owner has signed.
 	send := func(owner *testNode, incarnation, version uint64, mean float64) {
-		s := testutil.Must(owner.sealSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: signatureOf(mean)}))
+		s := testutil.Must(owner.signSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: signatureOf(mean)}))
 		a.step(func() { a.Receive(nw.now, liar.ID(), ExchangeRequest{Summary: s}) })
 	}
 	held := func(owner *testNode) *view.Summary { return a.view.Get(owner.ID()).Summary }
@@ -201,7 +201,7 @@ func TestOnlyNewerSignatureOfSenderIsAccepted(t *testing.T) {
 		t.Errorf("after 1000 versions: got version %d and %d peer states, want 1000 and at most 10", s.Version, len(a.peerStates))
 	}
 	unknown := testutil.Identity("stranger").ID()
-	s := testutil.Must(liar.sealSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: signatureOf(1)}))
+	s := testutil.Must(liar.signSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: signatureOf(1)}))
 	a.step(func() { a.Receive(nw.now, unknown, ExchangeRequest{Summary: s}) })
 	if a.view.Get(unknown) != nil || held(liar).Incarnation != 3 {
 		t.Error("a data signature was accepted from a caller that is not in the view")

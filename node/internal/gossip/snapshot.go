@@ -21,31 +21,31 @@ const (
 
 // A Snapshot is the state of a [Machine] at one point in time. Callers must not modify it.
 type Snapshot struct {
-	At          time.Time                  // when the snapshot was taken
-	Contact     *view.Contact              // this node's member record
-	Sequence    uint64                     // sequence number of this node's latest heartbeat
-	Age         time.Duration              // age of that heartbeat
-	Signature   signature.Signature        // this node's data signature
-	Published   bool                       // whether this node has published a data signature
-	Peers       []Peer                     // sorted by ID; omits peers with no heartbeat yet
-	Missing     []Missing                  // members that went silent together and have not returned, listed or not
-	Absent      int                        // servers that are not in Peers, and have neither returned nor been forgotten
-	OldPeers    []*view.Contact            // members that are refused because they run a release before 0.8
-	Active      []pki.ID                   // the peers with which this node gossips directly
-	Observed    []string                   // this node's IP addresses as seen by peers
-	Converged   bool                       // Disagree is empty and the node is not isolated
-	Disagree    []pki.ID                   // active or just suspended peers that have not confirmed the set of alive members
-	MemberFrom  int64                      // when this node was admitted, in Unix seconds
-	MemberUntil int64                      // when its membership expires, in Unix seconds; 0 for never
-	Evicted     string                     // why this node lost its membership; empty if it has not
-	Isolated    bool                       // this node knows peers but cannot reach any
-	PartialView bool                       // the network has more members than the view holds
-	Nominations []records.SignedNomination // public records of the known tokens
-	Rulings     []records.SignedRevocation // revocation records, newest first
-	Bound       liveness.Threshold         // the most recently computed failure threshold
-	Groups      []Group                    // latency groups, farthest first
-	Floor       float64                    // standard deviation of log RTT used to form the groups
-	Order       []Place                    // the virtual query order
+	At           time.Time                  // when the snapshot was taken
+	MemberRecord *view.MemberRecord         // this node's member record
+	Sequence     uint64                     // sequence number of this node's latest heartbeat
+	Age          time.Duration              // age of that heartbeat
+	Signature    signature.Signature        // this node's data signature
+	Published    bool                       // whether this node has published a data signature
+	Peers        []Peer                     // sorted by ID; omits peers with no heartbeat yet
+	Missing      []Missing                  // members that went silent together and have not returned, listed or not
+	Absent       int                        // servers that are not in Peers, and have neither returned nor been forgotten
+	OldPeers     []*view.MemberRecord       // members that are refused because they run a release before 0.8
+	Active       []pki.ID                   // the peers with which this node gossips directly
+	Observed     []string                   // this node's IP addresses as seen by peers
+	Converged    bool                       // Disagree is empty and the node is not isolated
+	Disagree     []pki.ID                   // active or just suspended peers that have not confirmed the set of alive members
+	MemberFrom   int64                      // when this node was admitted, in Unix seconds
+	MemberUntil  int64                      // when its membership expires, in Unix seconds; 0 for never
+	Evicted      string                     // why this node lost its membership; empty if it has not
+	Isolated     bool                       // this node knows peers but cannot reach any
+	PartialView  bool                       // the network has more members than the view holds
+	Nominations  []records.SignedNomination // public records of the known tokens
+	Revocations  []records.SignedRevocation // revocation records, newest first
+	Bound        liveness.Threshold         // the most recently computed failure threshold
+	Groups       []Group                    // latency groups, farthest first
+	Floor        float64                    // standard deviation of log RTT used to form the groups
+	Order        []Place                    // the virtual query order
 
 	StallLimit   time.Duration // heartbeat age above which this node considers itself stalled
 	InboundError string        // why peers cannot connect to this node; empty unless that is confirmed
@@ -62,8 +62,8 @@ type Snapshot struct {
 // A Peer is an entry of the view, together with this node's measurements of that peer.
 type Peer struct {
 	view.Entry
-	Distance   float64       // divergence between the peer's data and this node's
-	Comparable bool          // whether Distance is valid
+	Divergence float64       // divergence between the peer's data and this node's
+	Comparable bool          // whether Divergence is valid
 	DataSync   Sync          // whether the peer holds the same data as this node
 	Age        time.Duration // age of the peer's latest heartbeat
 	Delay      time.Duration // the part of Age that passed before a dead or unreachable peer went silent
@@ -92,8 +92,8 @@ type Peer struct {
 // Snapshot returns the state of the machine at the given time.
 func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s := Snapshot{
-		At: now, Contact: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.reach.observedHosts(),
-		Nominations: m.records.tokens.Nominations(), Rulings: m.records.rulings.All(),
+		At: now, MemberRecord: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.reach.observedHosts(),
+		Nominations: m.records.tokens.Nominations(), Revocations: m.records.revocations.All(),
 	}
 
 	s.MemberFrom, s.MemberUntil = m.Membership()
@@ -110,7 +110,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	}
 	s.DataHash = m.dataHash
 	s.DataSync = m.overallDataSync()
-	s.Age = m.Beat(now).Age
+	s.Age = m.Heartbeat(now).Age
 
 	evaluated := map[pki.ID]liveness.HeartbeatAge{}
 	bound, ages := m.detector.Judgement()
@@ -123,11 +123,11 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		evaluated[a.ID] = a
 	}
 
-	s.Groups = m.distances.Groups()
-	s.Floor = m.distances.Floor()
+	s.Groups = m.latencies.Groups()
+	s.Floor = m.latencies.Floor()
 	s.Order = m.Order(now)
 
-	paths := m.distances.Paths(now)
+	paths := m.latencies.Paths(now)
 	departed := m.absent.departed(now)
 	positions := map[pki.ID]int{}
 	for i, p := range s.Order {
@@ -173,7 +173,7 @@ func (m *Machine) stallLimit() time.Duration {
 
 // Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.
 func (m *Machine) Overdue(now time.Time) bool {
-	heartbeat := m.Beat(now)
+	heartbeat := m.Heartbeat(now)
 	return heartbeat.Sequence == 0 || heartbeat.Age > m.stallLimit()
 }
 
@@ -190,7 +190,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, evaluated liveness.Heartbea
 		Entry: *e, Age: m.detector.Age(now, e), Active: m.Active(e.ID),
 		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
 	}
-	p.Distance, p.Comparable = m.divergence(e)
+	p.Divergence, p.Comparable = m.divergence(e)
 	p.DataSync = m.dataSync(e)
 	p.Roles = m.heldRoles(e)
 	if e.State == view.Dead || e.Unreachable {
@@ -209,9 +209,9 @@ type Reading struct {
 	ID         pki.ID
 	Age        time.Duration
 	Latency    time.Duration // 0 if not measured yet
-	Distance   float64
-	Comparable bool // whether Distance is valid
-	Counts     bool // whether Distance counts toward the mean
+	Divergence float64
+	Comparable bool // whether Divergence is valid
+	Counts     bool // whether Divergence counts toward the mean
 }
 
 // Readings returns a Reading for each listed peer, sorted by ID, reusing buf. It is much cheaper
@@ -223,9 +223,9 @@ func (m *Machine) Readings(now time.Time, buf []Reading) []Reading {
 			continue
 		}
 		r := Reading{ID: e.ID, Age: m.detector.Age(now, e), Counts: e.Mode == pki.Server && !e.State.Fallen()}
-		r.Distance, r.Comparable = m.divergence(e)
-		if estimate := m.distances.Estimate(now, e); estimate.N > 0 {
-			r.Latency = estimate.Distance
+		r.Divergence, r.Comparable = m.divergence(e)
+		if estimate := m.latencies.Estimate(now, e); estimate.N > 0 {
+			r.Latency = estimate.RTT
 		}
 		out = append(out, r)
 	}

@@ -38,7 +38,7 @@ var changes = []change{
 		return func(tn *testNode) bool { return tn.rolesOf(subject) == pki.Roles{} }
 	}},
 	{"eviction", time.Second / 2, func(by, subject *testNode) func(*testNode) bool {
-		by.planAndRule(RuleRequest{Peer: subject.ID()})
+		by.planAndSign(RevocationRequest{Peer: subject.ID()})
 		return func(tn *testNode) bool { return tn.stateOf(subject.ID()) == view.Evicted }
 	}},
 }

@@ -114,7 +114,7 @@ func TestNewNodeDoesNotPushRecordsFromExchanges(t *testing.T) {
 	nw.waitFor(20*time.Second, nw.allAlive)
 	nw.advance(10 * time.Second)
 	a := nw.addNode("late", nw.nodes[0], pki.Server)
-	a.step(func() { a.Introduce(nw.now, nw.nodes[0].ID(), []*view.Contact{nw.nodes[0].Contact()}) })
+	a.step(func() { a.Introduce(nw.now, nw.nodes[0].ID(), []*view.MemberRecord{nw.nodes[0].MemberRecord()}) })
 	// For two seconds, sample the outbox more often than it is pushed.
 	pushed := map[pki.ID]bool{}
 	for range 400 {
@@ -141,13 +141,13 @@ func TestStartingNodePushesItsOwnRecord(t *testing.T) {
 	a.kill()
 	a.start()
 	nw.strict = false // the node will report a possible clone
-	newer := *a.Contact()
+	newer := *a.MemberRecord()
 	newer.Sequence += 10
-	newer.Sealed.Payload = []byte("of another run")
-	a.learn(nw.now, b.ID(), b.Contact())
+	newer.Envelope.Payload = []byte("of another run")
+	a.learn(nw.now, b.ID(), b.MemberRecord())
 	a.outbox.pending = nil
 	// The response has the node's own newer record, and that of a third node, which must not be pushed.
-	a.exchanged(nw.now, &call{to: b.ID(), begun: nw.now}, ExchangeResponse{Contacts: []*view.Contact{&newer, nw.nodes[0].Contact()}})
+	a.exchanged(nw.now, &call{to: b.ID(), begun: nw.now}, ExchangeResponse{MemberRecords: []*view.MemberRecord{&newer, nw.nodes[0].MemberRecord()}})
 	if len(a.outbox.pending) != 1 || a.outbox.pending[0].id != a.ID() {
 		t.Errorf("pending pushes: got %+v, want only the node's own record", a.outbox.pending)
 	}
@@ -166,7 +166,7 @@ func TestStartingNodePostponesPullOfNominations(t *testing.T) {
 	})
 	late := nw.addNode("late", a, pki.Server)
 	began := nw.now
-	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.MemberRecord{a.MemberRecord()}) })
 	for late.sent["NominationsRequest"] == 0 && nw.now.Sub(began) < 20*time.Second {
 		nw.advance(5 * time.Millisecond)
 		if late.sent["NominationsRequest"] > 0 && late.gathering(nw.now) {

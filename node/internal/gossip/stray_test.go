@@ -15,14 +15,14 @@ func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 	nw.advance(5 * time.Second)
 	nw.strict = false // the test forges heartbeats that the peer never produced
 	a, b, dead := nw.nodes[0], nw.nodes[1], nw.nodes[3]
-	heartbeat := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(nw.now)}
+	heartbeat := IndexedHeartbeat{RecordSequence: uint16(dead.MemberRecord().Sequence), Heartbeat: dead.Heartbeat(nw.now)}
 	heartbeat.Sequence++
 	heartbeat.Link = dead.hashChain.Link(heartbeat.Sequence) // as if produced just before the crash
 	produced := nw.now
-	contact, hashChain := dead.Contact(), dead.hashChain
+	record, hashChain := dead.MemberRecord(), dead.hashChain
 	dead.kill()
 	nw.waitFor(3*time.Second, func() string {
-		if s := a.view.Get(contact.ID).State; s != view.Dead {
+		if s := a.view.Get(record.ID).State; s != view.Dead {
 			return "the killed peer is " + s.String()
 		}
 		return ""
@@ -30,12 +30,12 @@ func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 	// push has b pass the heartbeat to a, with the age that it has if it was produced at the given time. It returns
 	// the state in which a then lists the killed peer.
 	push := func(produced time.Time) view.State {
-		beat := heartbeat
-		beat.Age = nw.now.Sub(produced)
+		latest := heartbeat
+		latest.Age = nw.now.Sub(produced)
 		a.step(func() {
-			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{contact}, Beats: []IndexedBeat{beat}})
+			a.Receive(nw.now, b.ID(), PushRequest{MemberRecords: []*view.MemberRecord{record}, Heartbeats: []IndexedHeartbeat{latest}})
 		})
-		return a.view.Get(contact.ID).State
+		return a.view.Get(record.ID).State
 	}
 	if got := push(produced); got != view.Dead {
 		t.Errorf("after a heartbeat from before the crash, the peer is %s, want dead", got)

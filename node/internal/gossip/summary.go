@@ -49,13 +49,13 @@ func (o PublishedSignature) Next(s signature.Signature, incarnation uint64, sign
 // has only its short form.
 func (o PublishedSignature) Full() *view.Summary { return o.full }
 
-// Distance returns the divergence of a peer's data from this node's, if both have published
+// Divergence returns the divergence of a peer's data from this node's, if both have published
 // comparable data signatures.
-func (o PublishedSignature) Distance(e *view.Entry) (d float64, comparable bool) {
+func (o PublishedSignature) Divergence(e *view.Entry) (d float64, comparable bool) {
 	if o.short == nil || e.Summary == nil {
 		return 0, false
 	}
-	return signature.Distance(o.short.Signature, e.Summary.Signature)
+	return signature.Divergence(o.short.Signature, e.Summary.Signature)
 }
 
 // A SentSignature records what was sent to one peer.

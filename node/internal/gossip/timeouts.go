@@ -68,9 +68,9 @@ func (m *Machine) responseTimeout(id pki.ID) time.Duration {
 // connectTime returns how long a probe needs if it has to connect first, which takes three round trips
 // in all. With less time, every probe of a distant peer would fail and make the next one connect again.
 func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
-	rtt := m.distances.Estimate(now, e).Distance
+	rtt := m.latencies.Estimate(now, e).RTT
 	if rtt == 0 { // assume the upper quartile of the distinct RTTs, which a few distant peers do not raise
-		rtts := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
+		rtts := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.latencies.Estimate(now, o).RTT })
 		rtts = slices.Compact(slices.Sorted(slices.Values(append(rtts, 0))))
 		rtt = rtts[len(rtts)*3/4]
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // makeSpace drops a peer from a full view in favor of c, and reports whether it could. It never drops an active peer.
-func (m *Machine) makeSpace(now time.Time, c *view.Contact) bool {
+func (m *Machine) makeSpace(now time.Time, c *view.MemberRecord) bool {
 	dropped, ok := m.view.Squeeze(c)
 	if ok {
 		m.forget(now, dropped)
@@ -18,7 +18,7 @@ func (m *Machine) makeSpace(now time.Time, c *view.Contact) bool {
 
 // admitToFullView adds a member that asks or agrees to be an active peer, because in a large network some
 // view must hold it. It does so at most once per urgentSpacing.
-func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.Contact) {
+func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.MemberRecord) {
 	if now.Before(m.active.nextDisplace) || m.mode() != pki.Server {
 		return
 	}
@@ -30,7 +30,7 @@ func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.Contact) {
 
 // admitResponder adds a server that has answered a join to a full view, if it can become an active peer.
 func (m *Machine) admitResponder(now time.Time, resp JoinResponse) {
-	c := resp.Contact
+	c := resp.MemberRecord
 	switch {
 	case len(m.active.ids) >= m.maxActive():
 	case m.mode() == pki.Client:
@@ -54,7 +54,7 @@ func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bo
 	}
 
 	was, dropped, ok := m.view.Revive(now, e.ID)
-	if !ok && makeSpace(now, e.Contact) {
+	if !ok && makeSpace(now, e.MemberRecord) {
 		was, dropped, ok = m.view.Revive(now, e.ID)
 	}
 	switch {
@@ -69,7 +69,7 @@ func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bo
 // readmit stores the member record of a peer that returns to a full view after a leave or eviction.
 // Member records cost their owner less than heartbeats, so displacing a peer for one is
 // rate-limited. Beyond that rate, the peer is forgotten and arrives like any other.
-func (m *Machine) readmit(now time.Time, c *view.Contact) view.Verdict {
+func (m *Machine) readmit(now time.Time, c *view.MemberRecord) view.Verdict {
 	e := m.view.Get(c.ID)
 	wasOut := e != nil && (e.State == view.Left || e.State == view.Evicted)
 	if !wasOut || c.Sequence == e.Sequence {

@@ -154,9 +154,9 @@ func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 	nw := convergedNetwork(t, 7, 5, 5*time.Second)
 	a, newcomer := nw.nodes[0], nw.nodes[4]
 	thirdNode := nw.nodes[1].ID()
-	id, c := newcomer.ID(), *newcomer.Contact()
-	beat := func() IndexedBeat {
-		return IndexedBeat{Contact: uint16(c.Sequence), Beat: newcomer.Greeting(nw.now).Beat}
+	id, c := newcomer.ID(), *newcomer.MemberRecord()
+	heartbeat := func() IndexedHeartbeat {
+		return IndexedHeartbeat{RecordSequence: uint16(c.Sequence), Heartbeat: newcomer.Greeting(nw.now).Heartbeat}
 	}
 	// pushesRecordFrom gives a the newcomer's record and heartbeat, as sent by from. It reports whether a queues a
 	// push.
@@ -164,7 +164,7 @@ func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 		a.outbox.pending = nil
 		record := c
 		a.learn(nw.now, from, &record)
-		a.applyHeartbeat(nw.now, from, false, a.view.Get(id), beat())
+		a.applyHeartbeat(nw.now, from, false, a.view.Get(id), heartbeat())
 		if e := a.view.Get(id); e == nil || e.State != view.Alive || !a.view.Full() {
 			t.Fatalf("got the entry %+v, want an alive peer in a full view", e)
 		}
@@ -185,7 +185,7 @@ func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 	}
 	c.Sequence++
 	c.Addresses = []string{"moved:1"}
-	c.Sealed.Payload = []byte("moved")
+	c.Envelope.Payload = []byte("moved")
 	if !pushesRecordFrom(thirdNode) {
 		t.Error("a listed member's new address was not pushed")
 	}

@@ -37,7 +37,7 @@ const (
 // A walk is the state of filling the sample.
 type walk struct {
 	steps    int                       // that remain to be taken
-	next     *view.Contact             // the member to call next, or being called; nil to start over
+	next     *view.MemberRecord        // the member to call next, or being called; nil to start over
 	calling  bool                      // a step is in flight
 	length   int                       // steps since the walk last started over
 	sampled  int                       // size of the sample at the last maintenance round
@@ -116,39 +116,41 @@ func (m *Machine) takeStep(now time.Time) {
 	w.steps--
 	w.length++
 	w.calling = true
-	m.send(now, w.next.ID, JoinRequest{Contact: m.ownRecord, Beat: m.Beat(now), Sample: true})
+	m.send(now, w.next.ID, JoinRequest{MemberRecord: m.ownRecord, Heartbeat: m.Heartbeat(now), Sample: true})
 }
 
 // walkStart returns the record of a random peer at which a walk can start, or nil.
-func (m *Machine) walkStart() *view.Contact {
+func (m *Machine) walkStart() *view.MemberRecord {
 	if m.mode() == pki.Client { // any other server would list this node, and then miss its calls
 		return m.drawPeer(func(e *view.Entry) bool { return e.Active && e.QuietPace() == 0 })
 	}
-	return m.drawPeer(func(e *view.Entry) bool { return (e.Active || e.Sampled) && acceptsSteps(e.Contact) })
+	return m.drawPeer(func(e *view.Entry) bool { return (e.Active || e.Sampled) && acceptsSteps(e.MemberRecord) })
 }
 
 // drawPeer returns the record of a random live and reachable peer that qualifies, or nil.
-func (m *Machine) drawPeer(qualifies func(*view.Entry) bool) *view.Contact {
+func (m *Machine) drawPeer(qualifies func(*view.Entry) bool) *view.MemberRecord {
 	peers := lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
 		return qualifies(e) && e.State == view.Alive && !e.Unreachable
 	})
 	if len(peers) == 0 {
 		return nil
 	}
-	return peers[m.cfg.Random.IntN(len(peers))].Contact
+	return peers[m.cfg.Random.IntN(len(peers))].MemberRecord
 }
 
 // acceptsSteps reports whether a walk may lead to a member. One behind a relay enters samples only by its own walk,
 // because relays limit the rate of handshakes.
-func acceptsSteps(c *view.Contact) bool {
+func acceptsSteps(c *view.MemberRecord) bool {
 	return canBeSampled(c) && len(c.Relays) == 0 && !c.OldRelease()
 }
 
 // canBeSampled reports whether a member accepts the calls that a place in a sample brings.
-func canBeSampled(c *view.Contact) bool { return c.Mode == pki.Server && !c.Left && c.QuietPace() == 0 }
+func canBeSampled(c *view.MemberRecord) bool {
+	return c.Mode == pki.Server && !c.Left && c.QuietPace() == 0
+}
 
 // receiveStep adds the caller to the sample, and returns the records with which its walk continues.
-func (m *Machine) receiveStep(now time.Time, caller *view.Contact, verdict view.Verdict) []*view.Contact {
+func (m *Machine) receiveStep(now time.Time, caller *view.MemberRecord, verdict view.Verdict) []*view.MemberRecord {
 	if caller.Mode == pki.Client {
 		return m.newestSampled(now)
 	}
@@ -161,7 +163,7 @@ func (m *Machine) receiveStep(now time.Time, caller *view.Contact, verdict view.
 
 // sampleCaller adds a caller to the sample, within the rate limit of its branch. Only a caller that enters counts
 // toward that limit, so a member can keep out no newcomers but those of its own branch.
-func (m *Machine) sampleCaller(now time.Time, caller *view.Contact) {
+func (m *Machine) sampleCaller(now time.Time, caller *view.MemberRecord) {
 	// A limiter is kept only while it has tokens to regain, and there is at most one for each slot of the view.
 	maps.DeleteFunc(m.walk.callers, func(_ pki.Key, l *rate.Limiter) bool { return l.TokensAt(now) >= sampleBurst })
 	branch := branchOf(caller.Chain, m.cfg.Chain)
@@ -193,43 +195,43 @@ func branchOf(chain, own pki.Chain) (branch pki.Key) {
 }
 
 // nextStep returns the record of a random active peer that accepts the caller's next step, if there is one.
-func (m *Machine) nextStep(now time.Time, caller pki.ID) []*view.Contact {
+func (m *Machine) nextStep(now time.Time, caller pki.ID) []*view.MemberRecord {
 	next := m.drawPeer(func(e *view.Entry) bool {
-		return e.Active && e.ID != caller && e.Current(now) && acceptsSteps(e.Contact)
+		return e.Active && e.ID != caller && e.Current(now) && acceptsSteps(e.MemberRecord)
 	})
 	if next == nil {
 		return nil
 	}
-	return []*view.Contact{next}
+	return []*view.MemberRecord{next}
 }
 
 // newestSampled returns the records of the peers that entered the sample last.
-func (m *Machine) newestSampled(now time.Time) []*view.Contact {
+func (m *Machine) newestSampled(now time.Time) []*view.MemberRecord {
 	peers := lists.Filter(m.view.Entries(), func(e *view.Entry) bool { return e.Sampled && e.State == view.Alive && e.Current(now) })
 	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return b.FirstSeen.Compare(a.FirstSeen) })
 	peers = peers[:min(len(peers), MaxIntroduced)]
-	return lists.Map(peers, func(e *view.Entry) *view.Contact { return e.Contact })
+	return lists.Map(peers, func(e *view.Entry) *view.MemberRecord { return e.MemberRecord })
 }
 
 // stepped handles the response to a step, and takes the next one.
 func (m *Machine) stepped(now time.Time, c *call, resp JoinResponse) {
 	m.endStep()
-	if m.left || resp.Contact.ID != c.to {
+	if m.left || resp.MemberRecord.ID != c.to {
 		return
 	}
 
-	if m.learn(now, c.to, resp.Contact) == view.Full {
-		m.addToSample(now, resp.Contact)
+	if m.learn(now, c.to, resp.MemberRecord) == view.Full {
+		m.addToSample(now, resp.MemberRecord)
 	}
 	m.takeJoinHeartbeat(now, c, resp)
 
 	if m.mode() == pki.Client {
-		m.copySample(now, c.to, resp.Contacts)
+		m.copySample(now, c.to, resp.MemberRecords)
 		return
 	}
 
-	if len(resp.Contacts) > 0 && m.walk.length < walkLength {
-		next := resp.Contacts[0]
+	if len(resp.MemberRecords) > 0 && m.walk.length < walkLength {
+		next := resp.MemberRecords[0]
 		if next.ID != m.id && acceptsSteps(next) && m.records.checkChain(now, next.Chain) == nil {
 			m.walk.next = next
 		}
@@ -244,7 +246,7 @@ func (m *Machine) endStep() {
 }
 
 // copySample adds members from a server's sample to this client's, and asks them for their heartbeats.
-func (m *Machine) copySample(now time.Time, from pki.ID, records []*view.Contact) {
+func (m *Machine) copySample(now time.Time, from pki.ID, records []*view.MemberRecord) {
 	for _, c := range records {
 		if m.view.Dropped(c.ID) {
 			continue // the server offers the same members again, so the sample would never settle
@@ -256,7 +258,7 @@ func (m *Machine) copySample(now time.Time, from pki.ID, records []*view.Contact
 }
 
 // addToSample stores a record for which learn has found no slot, and reports whether it did.
-func (m *Machine) addToSample(now time.Time, c *view.Contact) bool {
+func (m *Machine) addToSample(now time.Time, c *view.MemberRecord) bool {
 	if !canBeSampled(c) || m.view.Get(c.ID) != nil || m.quiet() || m.left {
 		return false
 	}

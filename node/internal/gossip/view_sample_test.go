@@ -25,7 +25,7 @@ func sampledPeer(t *testing.T) (nw *testNetwork, holder, peer *testNode) {
 	nw.advance(time.Second)
 
 	holder.step(func() {
-		holder.Receive(nw.now, peer.ID(), JoinRequest{Contact: peer.Contact(), Beat: peer.Beat(nw.now), Sample: true})
+		holder.Receive(nw.now, peer.ID(), JoinRequest{MemberRecord: peer.MemberRecord(), Heartbeat: peer.Heartbeat(nw.now), Sample: true})
 	})
 	if e := holder.view.Get(peer.ID()); e == nil || !e.OnlySampled() || e.State != view.Alive {
 		t.Fatalf("the caller's entry is %+v, want it sampled and alive", e)
@@ -35,7 +35,7 @@ func sampledPeer(t *testing.T) (nw *testNetwork, holder, peer *testNode) {
 
 // declaredDead reports whether the node has emitted a dead event for the peer.
 func (tn *testNode) declaredDead(id pki.ID) bool {
-	return slices.ContainsFunc(tn.events, func(n Notice) bool { return n.Kind == KindDead && n.Peer == id })
+	return slices.ContainsFunc(tn.events, func(n Event) bool { return n.Kind == KindDead && n.Peer == id })
 }
 
 // A silent peer is dropped if it is only sampled. If it is also active or in use, its death is reported.
@@ -47,7 +47,7 @@ func TestSilentSampledPeer(t *testing.T) {
 			case "active":
 				holder.activate(peer.ID())
 			case "pinned":
-				holder.Pin(nw.now, peer.Contact())
+				holder.Pin(nw.now, peer.MemberRecord())
 			}
 			holder.Doubt(nw.now, peer.ID())
 		})
@@ -70,7 +70,7 @@ func TestOldSightingsDoNotKeepPeerAlive(t *testing.T) {
 
 	for range 30 {
 		holder.step(func() {
-			holder.Receive(nw.now, nw.nodes[1].ID(), PushRequest{Reached: true, Contacts: []*view.Contact{peer.Contact()}})
+			holder.Receive(nw.now, nw.nodes[1].ID(), PushRequest{Reached: true, MemberRecords: []*view.MemberRecord{peer.MemberRecord()}})
 		})
 		nw.advance(time.Second)
 	}
@@ -85,7 +85,7 @@ func TestCallersEnterSampleAtLimitedRate(t *testing.T) {
 	added := 0
 	for n := range 3 * sampleBurst {
 		c := a.fakeMember(-1 - n)
-		a.Receive(nw.now, c.ID, JoinRequest{Contact: c, Sample: true})
+		a.Receive(nw.now, c.ID, JoinRequest{MemberRecord: c, Sample: true})
 		if a.view.Get(c.ID) != nil {
 			added++
 		}
@@ -108,7 +108,7 @@ func TestWalkStartsOver(t *testing.T) {
 		if callee.ID == nw.nodes[1].ID() {
 			restarts++
 		}
-		a.Reply(nw.now, a.lastCall, JoinResponse{Contact: callee, Contacts: []*view.Contact{accomplice}})
+		a.Reply(nw.now, a.lastCall, JoinResponse{MemberRecord: callee, MemberRecords: []*view.MemberRecord{accomplice}})
 	}
 	if want := view.MaxSampled / walkLength; restarts != want {
 		t.Errorf("the walk started %d times at an active peer, want %d", restarts, want)
@@ -167,8 +167,8 @@ func TestCallersOfOneBranchKeepNoOtherOut(t *testing.T) {
 		c := descendant([]*testNode{honest, liar}[i%2], i, 1)
 		holder.putMember(c, view.Alive)
 	}
-	enters := func(c *view.Contact) bool {
-		holder.Receive(nw.now, c.ID, JoinRequest{Contact: c, Sample: true})
+	enters := func(c *view.MemberRecord) bool {
+		holder.Receive(nw.now, c.ID, JoinRequest{MemberRecord: c, Sample: true})
 		return holder.view.Get(c.ID) != nil
 	}
 
@@ -193,7 +193,7 @@ func TestCallersOfOneBranchKeepNoOtherOut(t *testing.T) {
 }
 
 // descendant returns the record of a member that does not run, and is depth links below the ancestor.
-func descendant(ancestor *testNode, n, depth int) *view.Contact {
+func descendant(ancestor *testNode, n, depth int) *view.MemberRecord {
 	c := ancestor.fakeMember(n)
 	nominator := ancestor.identity
 	for link := range depth {

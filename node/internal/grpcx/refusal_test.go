@@ -60,14 +60,14 @@ func TestRefusalsWithoutDetails(t *testing.T) {
 
 // Nodes, including those of release 0.8, search refusals for these strings. Do not reword them.
 func TestRefusalsKeepTheStringsThatNodesMatch(t *testing.T) {
-	byToken := pki.Ruling{Token: pki.TokenID{1}}
+	byToken := pki.Revocation{Token: pki.TokenID{1}}
 	for err, want := range map[error]string{
-		pki.ErrStranger:                            "not a member of this network",
-		&pki.Eviction{Ended: 1}:                    "its membership ended",
-		&pki.Eviction{Founder: true}:               "evicted by",
-		&pki.Eviction{Above: "c"}:                  "evicted by",
-		&pki.Eviction{Ruling: byToken}:             "evicted by",
-		&pki.Eviction{Ruling: byToken, Above: "c"}: "evicted by",
+		pki.ErrStranger:                                "not a member of this network",
+		&pki.Eviction{Ended: 1}:                        "its membership ended",
+		&pki.Eviction{Founder: true}:                   "evicted by",
+		&pki.Eviction{Above: "c"}:                      "evicted by",
+		&pki.Eviction{Revocation: byToken}:             "evicted by",
+		&pki.Eviction{Revocation: byToken, Above: "c"}: "evicted by",
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q does not contain %q", err, want)

@@ -67,11 +67,11 @@ func (n *Instance) Admin() admin.Node { return adminBackend{n} }
 // inspectedBackend is the node as other members see it.
 type inspectedBackend struct{ adminBackend }
 
-func (b inspectedBackend) Picture(ctx context.Context) (core.Picture, error) {
-	return b.n.Inspection.Picture(ctx)
+func (b inspectedBackend) Snapshot(ctx context.Context) (core.Snapshot, error) {
+	return b.n.Inspection.Snapshot(ctx)
 }
 
-func (b adminBackend) Picture(ctx context.Context) (core.Picture, error) { return b.n.Picture(ctx) }
+func (b adminBackend) Snapshot(ctx context.Context) (core.Snapshot, error) { return b.n.Snapshot(ctx) }
 
 func (b adminBackend) Counters() []admin.Counter { return b.n.Counters() }
 
@@ -101,15 +101,15 @@ func (b adminBackend) Rotate(ctx context.Context, revoke bool) (core.Rotated, er
 	return b.n.Certs.Rotate(ctx, revoke)
 }
 
-func (b adminBackend) Services(ctx context.Context) ([]gossip.Service, error) {
+func (b adminBackend) SeedAddresses(ctx context.Context) ([]gossip.SeedAddress, error) {
 	return b.n.Dialer.Seeds(ctx)
 }
 
-func (b adminBackend) AddService(ctx context.Context, address string) error {
+func (b adminBackend) AddSeed(ctx context.Context, address string) error {
 	return b.n.Dialer.AddSeed(ctx, address)
 }
 
-func (b adminBackend) RemoveService(ctx context.Context, address string) error {
+func (b adminBackend) RemoveSeed(ctx context.Context, address string) error {
 	return b.n.Dialer.RemoveSeed(ctx, address)
 }
 
@@ -161,8 +161,8 @@ func (b adminBackend) Found(ctx context.Context, network string, tokenModes []pk
 	return b.n.Enroller.Found(ctx, network, tokenModes)
 }
 
-func (b adminBackend) Rule(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
-	return b.n.Evictor.Rule(ctx, req)
+func (b adminBackend) ApplyRevocation(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
+	return b.n.Evictor.ApplyRevocation(ctx, req)
 }
 
 func (b adminBackend) ChangeRoles(ctx context.Context, req core.RolesRequest) (core.RevocationResult, error) {

@@ -81,7 +81,7 @@ func (n *Instance) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 func (n *Instance) startMember(
 	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, listeners core.Listeners,
 ) (*gossip.Machine, error) {
-	m := core.NewMember(genesis, chain, saved.Reserve, listeners)
+	m := core.NewMember(genesis, chain, saved.AddressCache, listeners)
 	now := time.Now()
 	m.Registry.RolesOf = n.Self.CurrentRoles
 	m.Registry.Direct = &n.Relays.Direct
@@ -107,7 +107,7 @@ func (n *Instance) startMember(
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.Self, Registry: m.Registry, Dial: n.Dialer.Dial, DialTimesOut: true, Hub: &n.Relays.Hub,
 		Watch: inflight.StatsHandler{}, Limits: n.Services.Limits, Budget: n.Services.Calls.Budget(), Grants: n.Self.OwnGrants,
-		IsOwn: func(address string) bool { return slices.Contains(n.Self.Contact().Addresses, address) },
+		IsOwn: func(address string) bool { return slices.Contains(n.Self.MemberRecord().Addresses, address) },
 		// This callback must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) {
 			n.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
@@ -146,13 +146,13 @@ func (n *Instance) newMachine(now time.Time, m *core.Member, saved gossip.Saved)
 	n.Dialer.SetAdvertised(cfg, m, settings.Addresses)
 	return gossip.New(gossip.Config{
 		Settings: settings, Identity: n.Self.Identity, Genesis: m.Genesis, Chain: m.Chain(), Release: health.WithoutCommit(n.opt.Release),
-		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
+		Period: cfg.Signature.Period, CertificateLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.TableLimit,
-		SealSummary: func(s signature.Statement) (*view.Summary, error) {
-			return wire.SealSummary(n.Self.Identity, m.Genesis.Network(), s)
+		SignSummary: func(s signature.Statement) (*view.Summary, error) {
+			return wire.SignSummary(n.Self.Identity, m.Genesis.Network(), s)
 		},
-		Seal: func(c view.Contact) (*view.Contact, error) {
-			return wire.SealContact(n.Self.Identity, m.Genesis.Network(), c)
+		Sign: func(c view.MemberRecord) (*view.MemberRecord, error) {
+			return wire.SignMemberRecord(n.Self.Identity, m.Genesis.Network(), c)
 		},
 	}, now, saved)
 }

@@ -54,7 +54,7 @@ func (n *Instance) configure(now time.Time, machine *gossip.Machine, cfg config.
 		return core.ErrStopped
 	}
 
-	var forwards []config.Passage // a node that is not running yet opens its ports when it runs
+	var forwards []config.Rule // a node that is not running yet opens its ports when it runs
 	if running {
 		forwards = next.Forwards
 	}
@@ -117,7 +117,7 @@ func (n *Instance) configureMachine(now time.Time, machine *gossip.Machine, cfg 
 // machineSettings returns the machine's settings: those from cfg, and what the subsystems advertise.
 func (n *Instance) machineSettings(m *core.Member, cfg config.Config) gossip.Settings {
 	s := gossip.Settings{
-		Name: cfg.Name, Services: cfg.Seeds, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
+		Name: cfg.Name, Seeds: cfg.Seeds, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
 		Gives:    n.Replicator.Offers(cfg), Tags: pki.TagList(n.Tags.With(cfg.Tags)),

@@ -13,9 +13,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Picture returns a snapshot of the node's state.
-func (n *Instance) Picture(ctx context.Context) (core.Picture, error) {
-	p := core.Picture{
+// Snapshot returns a snapshot of the node's state.
+func (n *Instance) Snapshot(ctx context.Context) (core.Snapshot, error) {
+	p := core.Snapshot{
 		ID: n.Self.ID(), Name: n.Settings().Name, Version: n.opt.Version, Release: n.opt.Release, Started: n.started, Now: time.Now(), AdminAddress: n.AdminPath(),
 		Leaving: n.Life.StopRequested.Reached(), Tags: n.Tags.List(),
 	}
@@ -33,7 +33,7 @@ func (n *Instance) Picture(ctx context.Context) (core.Picture, error) {
 		return p, nil // a node that has not joined has no gossip state to add
 	}
 	if err != nil {
-		return core.Picture{}, fmt.Errorf("read node state: %w", err)
+		return core.Snapshot{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Genesis = m.Genesis
@@ -43,17 +43,17 @@ func (n *Instance) Picture(ctx context.Context) (core.Picture, error) {
 
 	s, err := n.Self.Snapshot(ctx)
 	if err != nil {
-		return core.Picture{}, fmt.Errorf("read node state: %w", err)
+		return core.Snapshot{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Gossip = &s
-	p.Leaf = n.Self.Leaf().Claims
-	p.Leaves = map[pki.ID]pki.LeafClaims{}
+	p.Certificate = n.Self.Certificate().Claims
+	p.Certificates = map[pki.ID]pki.CertificateClaims{}
 	n.Dialer.Describe(&p)
 	n.Relays.Describe(m, &p)
 	for _, peer := range s.Peers {
-		if leaf, ok := m.Registry.Leaf(peer.ID); ok {
-			p.Leaves[peer.ID] = leaf
+		if cert, ok := m.Registry.Certificate(peer.ID); ok {
+			p.Certificates[peer.ID] = cert
 		}
 	}
 	return p, nil
@@ -100,7 +100,7 @@ func (n *Instance) Counters() []admin.Counter {
 	verified := m.Gate.Counts()
 	traffic := m.Registry.Traffic()
 	out = append(out,
-		admin.Counter{Name: "contacts_verified", Value: verified.Contacts},
+		admin.Counter{Name: "contacts_verified", Value: verified.MemberRecords},
 		admin.Counter{Name: "contacts_known", Value: verified.Known},
 		admin.Counter{Name: "chains_verified", Value: verified.Chains},
 		admin.Counter{Name: "connections_resumed", Value: traffic.Resumed},

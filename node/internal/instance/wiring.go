@@ -114,7 +114,7 @@ func (n *Instance) newLoop(id pki.ID) *core.Loop {
 func (n *Instance) newInspection() *queries.Inspection {
 	cfg := queries.InspectionConfig{
 		Dir: n.Dir, Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Panics: n.Panics,
-		LocalPicture: n.Picture, FindingKinds: findingKinds,
+		LocalSnapshot: n.Snapshot, FindingKinds: findingKinds,
 		Resolve: n.Queries.ResolveServer, AddressesOf: n.Queries.AddressesOf, NameOf: n.Services.NameOf, RolesCommand: n.Services.RolesCommand,
 	}
 	if !n.opt.NoAdmin {
@@ -124,7 +124,7 @@ func (n *Instance) newInspection() *queries.Inspection {
 }
 
 // findingKinds returns the kinds of the findings of the node in p.
-func findingKinds(p core.Picture) (kinds []string) {
+func findingKinds(p core.Snapshot) (kinds []string) {
 	for _, f := range admin.Findings(p) {
 		kinds = append(kinds, f.GetKind())
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
-// An assignment gives the group number of each peer in a list that is sorted by distance.
+// An assignment gives the group number of each peer in a list that is sorted by RTT.
 //
-// Groups are numbered from 0 without gaps, in order of increasing mean distance.
+// Groups are numbered from 0 without gaps, in order of increasing mean RTT.
 type assignment []int
 
 // noGroup is the group number of a peer that has not been assigned yet.
 const noGroup = -1
 
 // FloorOf returns the minimum standard deviation of log latency to assume for a group of these
-// peers. It is the median standard error of their log distances, clamped to between Floor and
-// MaxFloor, so jitter raises it. The standard error is about 1.7 ln(median / distance) /
+// peers. It is the median standard error of their log RTTs, clamped to between Floor and
+// MaxFloor, so jitter raises it. The standard error is about 1.7 ln(median / RTT) /
 // sqrt(samples), with the offset from [WaitingOf] added to both RTTs.
 func FloorOf(peers []Peer) float64 {
 	var errors []float64
@@ -76,12 +76,12 @@ func groupMeans[T time.Duration | float64](a assignment, peers []Peer, groups in
 	return sums
 }
 
-// labels returns the mean distance of each group.
+// labels returns the mean RTT of each group.
 func (a assignment) labels(peers []Peer) []time.Duration {
-	return groupMeans(a, peers, a.groups(), 0, func(p Peer) time.Duration { return p.Distance })
+	return groupMeans(a, peers, a.groups(), 0, func(p Peer) time.Duration { return p.RTT })
 }
 
-// meanLogs returns the mean log distance of each group, or infinity for an empty group.
+// meanLogs returns the mean log RTT of each group, or infinity for an empty group.
 func (a assignment) meanLogs(peers []Peer, groups int) []float64 {
 	return groupMeans(a, peers, groups, math.Inf(1), Peer.log)
 }
@@ -97,7 +97,7 @@ func nearest(means []float64, x float64) int {
 	return best
 }
 
-// numbered renumbers the nonempty groups from 0, in order of increasing mean distance.
+// numbered renumbers the nonempty groups from 0, in order of increasing mean RTT.
 func (a assignment) numbered(peers []Peer) assignment {
 	labels := a.labels(peers)
 	var nonempty []int
@@ -147,7 +147,7 @@ func (a assignment) merged(peers []Peer, factor float64) assignment {
 	}
 }
 
-// gap returns the difference in log distance between a group's nearest member and the peer before it.
+// gap returns the difference in log RTT between a group's nearest member and the peer before it.
 func (a assignment) gap(peers []Peer, group int) float64 {
 	first := slices.Index(a, group)
 	return peers[first].log() - peers[max(first-1, 0)].log()

@@ -32,7 +32,7 @@ func sampled(r *rand.Rand, rtts []float64, n int, waitMS, jitter float64) (peers
 // mixed reports whether a group holds peers that are more than a factor of three and 20 ms apart.
 func mixed(groups []Group) bool {
 	return slices.ContainsFunc(groups, func(g Group) bool {
-		near, far := g.Members[0].Distance, g.Members[len(g.Members)-1].Distance
+		near, far := g.Members[0].RTT, g.Members[len(g.Members)-1].RTT
 		return far > 3*near && far > near+20*ms
 	})
 }

@@ -79,7 +79,7 @@ func TestNoiseRegroupsNobody(t *testing.T) {
 			peers := make([]Peer, len(truePeers))
 			for i := range truePeers {
 				for range 5 {
-					samples[i].Add(epoch, time.Duration(float64(truePeers[i].Distance)*math.Exp(.10*r.NormFloat64())))
+					samples[i].Add(epoch, time.Duration(float64(truePeers[i].RTT)*math.Exp(.10*r.NormFloat64())))
 				}
 				peers[i] = Peer{truePeers[i].ID, samples[i].Estimate(epoch)}
 			}

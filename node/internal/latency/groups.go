@@ -20,7 +20,7 @@ const (
 	// do not flap.
 	surelyApart = 3
 	stillApart  = 2
-	// MaxWaiting bounds the offset added to distances. A larger one would merge nearby regions.
+	// MaxWaiting bounds the offset added to RTTs. A larger one would merge nearby regions.
 	MaxWaiting = 10 * time.Millisecond
 	// Strong is the margin by which a new partition must beat the current one to replace it.
 	Strong = 6
@@ -37,22 +37,22 @@ type Peer struct {
 	Estimate
 }
 
-// log returns the value by which the peer is clustered: the logarithm of its distance plus the
+// log returns the value by which the peer is clustered: the logarithm of its RTT plus the
 // offset, in milliseconds.
-func (p Peer) log() float64 { return p.logOf(p.Distance) }
+func (p Peer) log() float64 { return p.logOf(p.RTT) }
 
 // logOf returns the logarithm of d plus the peer's offset, in milliseconds.
 func (p Peer) logOf(d time.Duration) float64 {
 	return math.Log(float64(d+p.offset) / float64(time.Millisecond))
 }
 
-// WaitingOf returns the offset to add to distances before comparing them. peers must be sorted,
+// WaitingOf returns the offset to add to RTTs before comparing them. peers must be sorted,
 // nearest first.
 //
 // The RTTs of nearby peers vary mostly because of scheduling delays, which affect all paths alike.
 // The offset reduces the median spread of the three nearest peers to Floor on the log scale, and is
-// at most MaxWaiting. If delays take milliseconds, distances of a few milliseconds thus compare as
-// equal, but remain distinct from distances of hundreds.
+// at most MaxWaiting. If delays take milliseconds, RTTs of a few milliseconds thus compare as
+// equal, but remain distinct from RTTs of hundreds.
 func WaitingOf(peers []Peer) time.Duration {
 	spreads := lists.Map(peers[:min(len(peers), 3)], func(p Peer) time.Duration { return p.Spread })
 	if len(spreads) == 0 {
@@ -62,15 +62,15 @@ func WaitingOf(peers []Peer) time.Duration {
 	return min(time.Duration(float64(spreads[(len(spreads)-1)/2])/Floor), MaxWaiting)
 }
 
-// uncertainty estimates the standard error of the distance as 1.7 (median - distance) /
+// uncertainty estimates the standard error of the RTT as 1.7 (median - RTT) /
 // sqrt(samples). It is large if a nearby peer's RTTs consist mostly of scheduling delay.
 func (p Peer) uncertainty() float64 {
-	return 1.7 * float64(p.Median-p.Distance) / math.Sqrt(float64(p.N))
+	return 1.7 * float64(p.Median-p.RTT) / math.Sqrt(float64(p.N))
 }
 
 // A Group is a set of peers with similar RTTs.
 type Group struct {
-	Label   time.Duration // mean distance of the members
+	Label   time.Duration // mean RTT of the members
 	Members []Peer        // nearest first
 }
 
@@ -170,15 +170,15 @@ type Scratch struct {
 	from        []int32
 }
 
-// nearer orders peers by distance, and then by ID.
+// nearer orders peers by RTT, and then by ID.
 func nearer(a, b Peer) int {
-	if c := cmp.Compare(a.Distance, b.Distance); c != 0 {
+	if c := cmp.Compare(a.RTT, b.RTT); c != 0 {
 		return c
 	}
 	return a.ID.Compare(b.ID)
 }
 
-// carried applies the previous partition to the new distances. A new peer joins the group with the
+// carried applies the previous partition to the new RTTs. A new peer joins the group with the
 // nearest mean. It returns nil if all peers are new.
 func (g *Grouping) carried(peers []Peer) assignment {
 	known := make(assignment, len(peers))
@@ -284,7 +284,7 @@ func assemble(peers, established []Peer, a assignment) []Group {
 		}
 		var sum time.Duration
 		for _, p := range groups[i].Members {
-			sum += p.Distance
+			sum += p.RTT
 		}
 		groups[i].Label = sum / time.Duration(len(groups[i].Members))
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// peerAt returns peer i with the given number of samples, all equal to distance.
-func peerAt(i, samples int, distance time.Duration) Peer {
-	return Peer{peerID(i), Estimate{N: samples, Distance: distance, Median: distance, P99: distance}}
+// peerAt returns peer i with the given number of samples, all equal to RTT.
+func peerAt(i, samples int, rtt time.Duration) Peer {
+	return Peer{peerID(i), Estimate{N: samples, RTT: rtt, Median: rtt, P99: rtt}}
 }
 
 // describe formats each group, farthest first, as its letter, its label in milliseconds and the numbers of its members, for
@@ -99,7 +99,7 @@ func TestHysteresis(t *testing.T) {
 	})
 	t.Run("a peer that moved far is regrouped at once", func(t *testing.T) {
 		peers := bands()
-		peers[0].Distance, peers[0].Median = 100*ms, 100*ms
+		peers[0].RTT, peers[0].Median = 100*ms, 100*ms
 		moved := idsOf(peers[:1])
 		groups, change := g.Update(peers)
 		if got := describe(groups); got != "B 100: 1 5 6 7 8 | A 11: 2 3 4" || !change.Regrouped || !slices.Equal(change.Moved, moved) {
@@ -117,8 +117,8 @@ func TestStrayPeerIsMovedAfterSeveralRounds(t *testing.T) {
 	g.Update(bands())
 	peers := bands()
 	rounds := 0
-	for d := 12 * ms; d < 100*ms; d += ms { // find a distance at which regrouping gains less than Strong
-		peers[0].Distance, peers[0].Median = d, d
+	for d := 12 * ms; d < 100*ms; d += ms { // find an RTT at which regrouping gains less than Strong
+		peers[0].RTT, peers[0].Median = d, d
 		sorted := slices.Clone(peers)
 		slices.SortFunc(sorted, nearer)
 		floor := FloorOf(sorted)
@@ -126,7 +126,7 @@ func TestStrayPeerIsMovedAfterSeveralRounds(t *testing.T) {
 		fresh := new(Scratch).assign(sorted, floor)
 		v := fresh.variance(sorted, floor)
 		if gain := old.criterion(sorted, v) - fresh.criterion(sorted, v); gain > 0.5 && gain < Strong {
-			// Count the rounds until the peer is regrouped at this distance.
+			// Count the rounds until the peer is regrouped at this RTT.
 			for rounds = 1; rounds < 10; rounds++ {
 				if _, change := g.Update(peers); change.Regrouped {
 					break
@@ -147,7 +147,7 @@ func TestConvergedGroupsMerge(t *testing.T) {
 	if groups, _ := g.Update(near); len(groups) != 2 {
 		t.Fatalf("got %s, want 2 groups", describe(groups))
 	}
-	near[2].Distance, near[3].Distance = 1050*time.Microsecond, 1050*time.Microsecond
+	near[2].RTT, near[3].RTT = 1050*time.Microsecond, 1050*time.Microsecond
 	if groups, change := g.Update(near); len(groups) != 1 || !change.Regrouped || len(change.Moved) > 0 {
 		t.Errorf("got %s with %+v, want one merged group and no moved peers", describe(groups), change)
 	}
@@ -156,10 +156,10 @@ func TestConvergedGroupsMerge(t *testing.T) {
 // Two nearby peers share a group on a busy machine, where their RTTs are mostly scheduling delay, but not on a quiet one.
 func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 	const us = time.Microsecond
-	// peers returns two nearby peers and two pairs of distant ones. The median RTT of each exceeds its distance by delay.
+	// peers returns two nearby peers and two pairs of distant ones. The median RTT of each exceeds its RTT by delay.
 	peers := func(delay time.Duration) (out []Peer) {
 		for i, d := range []time.Duration{90 * us, 210 * us, 18 * ms, 18 * ms, 45 * ms, 45 * ms} {
-			out = append(out, Peer{peerID(i), Estimate{N: 10, Distance: d, Median: d + delay, P99: d + 9*delay}})
+			out = append(out, Peer{peerID(i), Estimate{N: 10, RTT: d, Median: d + delay, P99: d + 9*delay}})
 		}
 		return out
 	}
@@ -181,8 +181,8 @@ func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 	const us = time.Microsecond
 	// peer returns peer i with n samples, whose 20th, 50th and 80th percentiles follow.
-	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
-		return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: median, P99: p80 + ms, Spread: (p80 - distance) / 2}}
+	peer := func(i, n int, rtt, median, p80 time.Duration) Peer {
+		return Peer{peerID(i), Estimate{N: n, RTT: rtt, Median: median, P99: p80 + ms, Spread: (p80 - rtt) / 2}}
 	}
 	far := []Peer{peer(10, 10, 17*ms, 18*ms, 19*ms), peer(11, 10, 18*ms, 19*ms, 21*ms), peer(12, 10, 16*ms, 19*ms, 20*ms)}
 	for name, near := range map[string][]Peer{
@@ -205,7 +205,7 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 		t.Errorf("delays at near peers must not merge far groups: got %s, want 3 groups", describe(groups))
 	}
 
-	// The distances of "much waiting" do form two near groups if the samples barely vary.
+	// The RTTs of "much waiting" do form two near groups if the samples barely vary.
 	quiet := []Peer{peer(1, 8, 402*us, 410*us, 420*us), peer(2, 10, 1570*us, 1600*us, 1630*us), peer(3, 10, 2070*us, 2080*us, 2090*us)}
 	if groups, _ := NewGrouping(nil).Update(append(quiet, far...)); len(groups) != 3 {
 		t.Errorf("without delays: got %s, want 3 groups", describe(groups))
@@ -216,8 +216,8 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 // figures come from real nodes.
 func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
 	// peer returns peer i with n samples, whose 20th, 50th and 80th percentiles follow.
-	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
-		return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: median, P99: p80 + ms, Spread: (p80 - distance) / 2}}
+	peer := func(i, n int, rtt, median, p80 time.Duration) Peer {
+		return Peer{peerID(i), Estimate{N: n, RTT: rtt, Median: median, P99: p80 + ms, Spread: (p80 - rtt) / 2}}
 	}
 	peers := []Peer{
 		peer(4, 3, 2910*time.Microsecond, 5480*time.Microsecond, 14700*time.Microsecond), peer(1, 3, 22*ms, 33*ms, 50*ms), peer(5, 3, 22*ms, 28*ms, 30*ms),
@@ -228,7 +228,7 @@ func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
 	g := NewGrouping(nil)
 	for _, p := range peers {
 		g.of[p.ID] = 0
-		if p.Distance > 50*ms {
+		if p.RTT > 50*ms {
 			g.of[p.ID] = 1
 		}
 	}
@@ -268,9 +268,9 @@ func BenchmarkGroups(b *testing.B) {
 	}
 }
 
-// Groups are numbered nearest first even if the difference between their distances, in nanoseconds, overflows a 32-bit int.
+// Groups are numbered nearest first even if the difference between their RTTs, in nanoseconds, overflows a 32-bit int.
 func TestGroupsSecondsApartKeepTheirOrder(t *testing.T) {
-	peers := []Peer{{Estimate: Estimate{Distance: time.Millisecond}}, {Estimate: Estimate{Distance: 3 * time.Second}}}
+	peers := []Peer{{Estimate: Estimate{RTT: time.Millisecond}}, {Estimate: Estimate{RTT: 3 * time.Second}}}
 	if got := (assignment{1, 0}).numbered(peers); got[0] != 0 || got[1] != 1 {
 		t.Errorf("the near and the far peer are in groups %v, want [0 1]", got)
 	}

@@ -218,7 +218,7 @@ func BenchmarkRebuild(b *testing.B) {
 		peers := make([]Peer, n)
 		for i := range peers {
 			d := time.Duration(bands[i%len(bands)] * math.Exp(.1*r.NormFloat64()) * float64(time.Millisecond))
-			peers[i] = Peer{ID: pki.ID{1, byte(i >> 8), byte(i)}, Estimate: Estimate{N: 20, Distance: d, Median: d, P99: d}}
+			peers[i] = Peer{ID: pki.ID{1, byte(i >> 8), byte(i)}, Estimate: Estimate{N: 20, RTT: d, Median: d, P99: d}}
 		}
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			grouping := NewGrouping(nil)

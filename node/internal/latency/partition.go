@@ -15,7 +15,7 @@ const (
 	// are a factor of two apart.
 	MaxFloor = 0.25
 	// ceiling is the maximum standard deviation assumed for a group, unless jitter raises the floor
-	// above it. Without it, one wide group would be a good fit for a continuum of distances.
+	// above it. Without it, one wide group would be a good fit for a continuum of RTTs.
 	ceiling = 0.15
 )
 

@@ -19,7 +19,7 @@ func brute(x []float64, k int) float64 {
 	return best
 }
 
-// spread returns the sum of squared distances to the mean, computed directly.
+// spread returns the sum of squared RTTs to the mean, computed directly.
 func spread(x []float64) (cost float64) {
 	mean := 0.0
 	for _, v := range x {

@@ -76,14 +76,14 @@ func (s *Samples) Count(since time.Time) (n int) {
 	return n
 }
 
-// An Estimate summarizes the RTTs to a peer. Distance is the 20th percentile, which reflects the
+// An Estimate summarizes the round trips to a peer. RTT is the 20th percentile, which reflects the
 // network path and is unaffected by pauses at either end. Median and P99 also reflect load.
 type Estimate struct {
-	N        int // number of samples
-	Distance time.Duration
-	Median   time.Duration
-	P99      time.Duration
-	Spread   time.Duration // half the range from the 20th to the 80th percentile
+	N      int // number of samples
+	RTT    time.Duration
+	Median time.Duration
+	P99    time.Duration
+	Spread time.Duration // half the range from the 20th to the 80th percentile
 
 	offset time.Duration // WaitingOf the peers that it is compared with
 }
@@ -111,13 +111,13 @@ func summarize(rtts []time.Duration) Estimate {
 		return Estimate{}
 	}
 	slices.Sort(rtts)
-	e := Estimate{N: len(rtts), Distance: rank(rtts, 20), Median: rank(rtts, 50), P99: rank(rtts, 99)}
-	e.Spread = (rank(rtts, 80) - e.Distance) / 2
+	e := Estimate{N: len(rtts), RTT: rank(rtts, 20), Median: rank(rtts, 50), P99: rank(rtts, 99)}
+	e.Spread = (rank(rtts, 80) - e.RTT) / 2
 	return e
 }
 
 // Tolerance returns the variation of the RTTs that is too small to affect the groups.
-func (e Estimate) Tolerance() time.Duration { return max(e.Distance/10, MinTolerance) }
+func (e Estimate) Tolerance() time.Duration { return max(e.RTT/10, MinTolerance) }
 
 // Steady reports whether the samples vary by no more than the tolerance.
 func (e Estimate) Steady() bool { return e.Spread <= e.Tolerance() }

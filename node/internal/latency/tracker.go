@@ -77,7 +77,7 @@ type path struct {
 	dialed  time.Time // last probe by this node, whose connection stays open for a while
 	sampled time.Time // of the latest sample
 
-	distance  time.Duration // the estimate as of the latest sample
+	rtt       time.Duration // the estimate as of the latest sample
 	settleBy  time.Time     // rechecks end at this time, even if the estimate is not confirmed
 	confirmed bool          // the latest probe and the estimate before it were steady, and agreed
 
@@ -162,7 +162,7 @@ func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
 			t.regroupSoon(now) // it now has enough samples to form a group
 		}
 	}
-	p.distance = t.Estimate(now, e).Distance
+	p.rtt = t.Estimate(now, e).RTT
 }
 
 // Estimate returns the RTT estimate for a peer in the view.

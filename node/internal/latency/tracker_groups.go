@@ -28,9 +28,9 @@ type MeasuredGroup struct {
 
 // A GroupMember is a peer in a group, with its RTT estimate from the last round.
 type GroupMember struct {
-	ID       pki.ID
-	Name     string
-	Distance time.Duration
+	ID   pki.ID
+	Name string
+	RTT  time.Duration
 }
 
 // A Path is the RTT estimate for one peer, with the samples behind it.
@@ -144,7 +144,7 @@ func (t *Tracker) Groups() (out []MeasuredGroup) {
 		group := MeasuredGroup{Letter: t.letter(i), Label: g.LabelMS()}
 		for _, p := range g.Members {
 			if e := t.cfg.View.Get(p.ID); e != nil && measurable(e) {
-				group.Members = append(group.Members, GroupMember{ID: p.ID, Name: e.Name, Distance: p.Distance})
+				group.Members = append(group.Members, GroupMember{ID: p.ID, Name: e.Name, RTT: p.RTT})
 			}
 		}
 		if len(group.Members) > 0 {

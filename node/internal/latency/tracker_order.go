@@ -67,8 +67,8 @@ func (t *Tracker) PeersChanged() {
 	t.changed = true
 }
 
-// ContactsChanged records that the member record of a peer in the order may have changed.
-func (t *Tracker) ContactsChanged() { t.changed = true }
+// RecordsChanged records that the member record of a peer in the order may have changed.
+func (t *Tracker) RecordsChanged() { t.changed = true }
 
 // Changed reports whether the order may have changed since the last call.
 func (t *Tracker) Changed() bool {

@@ -75,7 +75,7 @@ func (t *Tracker) compare(now time.Time, p *path, before, probe Estimate) (disca
 	}
 
 	// Load only adds delay, so a probe that is slower than the estimate says nothing against it.
-	slower := probe.Distance > before.Distance+probe.Tolerance()
+	slower := probe.RTT > before.RTT+probe.Tolerance()
 	if slower || !probe.Steady() {
 		p.confirmed = false
 		return false
@@ -86,7 +86,7 @@ func (t *Tracker) compare(now time.Time, p *path, before, probe Estimate) (disca
 	}
 
 	// One steady probe can be luck, so it confirms only an estimate that was steady too.
-	faster := probe.Distance < before.Distance-probe.Tolerance()
+	faster := probe.RTT < before.RTT-probe.Tolerance()
 	p.confirmed = !faster && before.Steady()
 	if p.confirmed {
 		return false
@@ -104,7 +104,7 @@ func (t *Tracker) Called(now time.Time, id pki.ID, took time.Duration) {
 	if p == nil || !p.confirmed || !now.Before(p.settleBy) {
 		return
 	}
-	if p.distance-took <= max(p.distance/2, MinTolerance) {
+	if p.rtt-took <= max(p.rtt/2, MinTolerance) {
 		return
 	}
 

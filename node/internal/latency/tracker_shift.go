@@ -31,8 +31,8 @@ type shift struct {
 
 // contradicts reports whether the lowest of some RTTs is too far from an estimate to be noise.
 func contradicts(rtts []time.Duration, estimate Estimate) bool {
-	noise := max(estimate.Distance/4, noiseSpreads*estimate.Spread, minShift)
-	return (slices.Min(rtts) - estimate.Distance).Abs() > noise
+	noise := max(estimate.RTT/4, noiseSpreads*estimate.Spread, minShift)
+	return (slices.Min(rtts) - estimate.RTT).Abs() > noise
 }
 
 // trackShift compares new samples with a settled estimate, and reports whether they must still be added to it.
@@ -47,7 +47,7 @@ func (t *Tracker) trackShift(now time.Time, e *view.Entry, estimate Estimate, rt
 	}
 
 	if p.shift.since.IsZero() {
-		slower := slices.Min(rtts) > estimate.Distance // load only adds delay
+		slower := slices.Min(rtts) > estimate.RTT // load only adds delay
 		rechecked := t.Idle && t.Warm(e.ID) && !t.eitherQuiet(e)
 		p.shift = shift{since: now, from: estimate, samples: &Samples{}, withheld: slower && rechecked}
 	}

@@ -15,7 +15,7 @@ import (
 func TestIdleProbesSlowDownInALargeView(t *testing.T) {
 	for peers, want := range map[int]time.Duration{maxKeptOpen + 1: idleSpacing, 100: 4 * time.Second, 250: firstSpacing} {
 		tracker := Tracker{Idle: true, roundRobin: peers}
-		if got := tracker.spacing(time.Time{}, &view.Entry{Contact: &view.Contact{}}, true); got != want {
+		if got := tracker.spacing(time.Time{}, &view.Entry{MemberRecord: &view.MemberRecord{}}, true); got != want {
 			t.Errorf("with %d peers: got a spacing of %s, want %s", peers, got, want)
 		}
 	}
@@ -27,7 +27,7 @@ func TestCopiedPeersAreProbedRarely(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	v := view.New(pki.ID{})
 	for i := range peers {
-		e, _ := v.Put(now, &view.Contact{ID: pki.ID{byte(1 + i)}, Mode: pki.Server})
+		e, _ := v.Put(now, &view.MemberRecord{ID: pki.ID{byte(1 + i)}, Mode: pki.Server})
 		e.State = view.Alive
 		e.Sampled = i < sampled
 	}

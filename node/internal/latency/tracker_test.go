@@ -33,7 +33,7 @@ func peer(i int) (id pki.ID) {
 
 // join adds peer i to the view as a live server.
 func (t *Tracker) join(i int, now time.Time) *view.Entry {
-	c := &view.Contact{ID: peer(i), Name: fmt.Sprint("n", i), Mode: pki.Server, Sequence: 1, NotAfter: now.Add(72 * time.Hour).Unix()}
+	c := &view.MemberRecord{ID: peer(i), Name: fmt.Sprint("n", i), Mode: pki.Server, Sequence: 1, NotAfter: now.Add(72 * time.Hour).Unix()}
 	e, _ := t.cfg.View.Put(now, c)
 	e.State = view.Alive
 	t.Came(e)
@@ -256,7 +256,7 @@ func TestProbesFollowChangesOfRTT(t *testing.T) {
 			}
 		}
 		for _, e := range d.cfg.View.Entries() {
-			if got := d.Estimate(now, e).Distance; got != rtt {
+			if got := d.Estimate(now, e).RTT; got != rtt {
 				t.Fatalf("after %s, an estimate is %s instead of %s", now.Sub(start), got, rtt)
 			}
 		}

@@ -115,6 +115,6 @@ func (j *Detector) Recovery(now time.Time, e *view.Entry) Recovery {
 	if hist == nil || e.State != view.Dead {
 		return Recovery{}
 	}
-	newHeartbeat := e.BeatSequence > 0 && !hist.seen.Equal(e.Seen)
+	newHeartbeat := e.HeartbeatSequence > 0 && !hist.seen.Equal(e.Seen)
 	return Recovery{Resumed: newHeartbeat && hist.resumed(e) && !j.overdue(now, e), Hold: hist.past.HeldFor(now)}
 }

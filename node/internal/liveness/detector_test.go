@@ -8,13 +8,13 @@ import (
 )
 
 // stops makes the peer fail completely. Calls to it time out.
-func (p *peer) stops() { p.beats, p.calls, p.answers = false, false, false }
+func (p *peer) stops() { p.heartbeats, p.calls, p.answers = false, false, false }
 
 // stalls stops only the peer's heartbeats. It still calls and answers.
-func (p *peer) stalls() { p.beats = false }
+func (p *peer) stalls() { p.heartbeats = false }
 
 // recovers makes the peer healthy again.
-func (p *peer) recovers() { p.beats, p.calls, p.answers, p.refuses = true, true, true, false }
+func (p *peer) recovers() { p.heartbeats, p.calls, p.answers, p.refuses = true, true, true, false }
 
 // There is a scenario for each row of the state table in the documentation of Detector. In each, p (named p0) is the peer
 // under test, other (p1) is a healthy member, and all peers but p must stay alive.
@@ -177,7 +177,7 @@ func TestStates(t *testing.T) {
 			}
 		},
 		"a delayed heartbeat from before its death": func(w *world, p, _ *peer) {
-			w.beat(p, time.Second) // arrives a second later
+			w.heartbeat(p, time.Second) // arrives a second later
 			w.kill(p)
 			w.call(p)
 			w.run(500 * time.Millisecond)
@@ -188,7 +188,7 @@ func TestStates(t *testing.T) {
 		"a heartbeat that is already too old": func(w *world, p, _ *peer) {
 			w.kill(p)
 			w.run(10 * time.Second)
-			w.beat(p, 9*time.Second) // it was back briefly, and gossip delivers that late
+			w.heartbeat(p, 9*time.Second) // it was back briefly, and gossip delivers that late
 			w.run(9*time.Second + roundTrip)
 			w.expectState(p, "dead silent")
 		},
@@ -250,7 +250,7 @@ func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
 			w.expectState(p, "suspect")
 
 			// The late heartbeat clears the suspicion.
-			w.beat(p, 0)
+			w.heartbeat(p, 0)
 			w.run(100 * time.Millisecond)
 			w.expectState(p, "alive")
 

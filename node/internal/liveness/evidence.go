@@ -12,7 +12,7 @@ import (
 // reached the given age.
 func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
 	if j.usesThreshold(e) {
-		j.detector.Beat(e.ID, e.Incarnation, e.BeatSequence, e.Born())
+		j.detector.Heartbeat(e.ID, e.Incarnation, e.HeartbeatSequence, e.Born())
 		// An age that spans an outage of this node, or that slow gossip has raised, is no sample of the
 		// usual age.
 		if seen.After(j.outageEnd) && j.slackOf(e) == 0 {
@@ -133,7 +133,7 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 
 // Answered records a suspect's answer to a call that started at begun. reported is the suspect's
 // own account of its latest heartbeat.
-func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Beat) {
+func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Heartbeat) {
 	s := j.suspicion(e.ID)
 	if s == nil {
 		return
@@ -160,7 +160,7 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 // noteStall records that a suspect answered without making progress. Two such answers declare it
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
-func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Beat, proved bool) {
+func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Heartbeat, proved bool) {
 	// The suspect answered, so the evidence that it is silent no longer holds.
 	s.failures = 0
 	s.calls = 0
@@ -178,8 +178,8 @@ func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Beat, pr
 
 // Met records the heartbeat that a peer reported about itself in a routine call. If the heartbeat
 // is too old, the peer becomes a suspect and is probed again.
-func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
-	if !Monitored(e) || e.BeatSequence != reported.Sequence {
+func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Heartbeat) {
+	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence {
 		return
 	}
 	e.Direct.Met = now
@@ -201,15 +201,15 @@ func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
 
 // ownAge returns the heartbeat age that a peer reported, but no less than the time since this node
 // first saw that heartbeat.
-func ownAge(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
+func ownAge(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
 	return max(reported.Age, now.Sub(e.Seen))
 }
 
 // stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That threshold
 // is lower than the usual one, because the age includes no gossip delay. The result is negative within the
 // threshold, and 0 if the report cannot be assessed.
-func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
-	if !Monitored(e) || e.BeatSequence != reported.Sequence || !j.Sees(now) {
+func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
+	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence || !j.Sees(now) {
 		return 0
 	}
 	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)

@@ -27,7 +27,7 @@ func TestGraceEnd(t *testing.T) {
 			s.entry.UnreachedAt = start.Add(-time.Minute)
 		}, 3 * time.Second},
 	} {
-		s := &suspicion{entry: &view.Entry{Contact: &view.Contact{}, Seen: start}, grace: grace{start: start}}
+		s := &suspicion{entry: &view.Entry{MemberRecord: &view.MemberRecord{}, Seen: start}, grace: grace{start: start}}
 		c.change(s)
 		if got := s.graceEnd().Sub(start); got != c.want {
 			t.Errorf("%s: the grace period lasts %s, want %s", c.name, got, c.want)

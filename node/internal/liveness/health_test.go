@@ -195,7 +195,7 @@ func TestCallsThatFailAtOnce(t *testing.T) {
 		w := newWorld(t, 6)
 		w.noNetwork = true
 		for _, p := range w.peers {
-			p.calls, p.beats = callable, callable
+			p.calls, p.heartbeats = callable, callable
 		}
 		// In these 10 s, a tight loop would probe in every 10 ms step, which is 1,000 times.
 		for range 100 {

@@ -35,7 +35,7 @@ func (j *Detector) gossipReading(now time.Time, e *view.Entry) reading {
 
 // answerReading returns the reading of a peer that has reported its own heartbeat and is past a threshold. If it is past
 // both, that is the lower one.
-func (j *Detector) answerReading(now time.Time, e *view.Entry, reported view.Beat) reading {
+func (j *Detector) answerReading(now time.Time, e *view.Entry, reported view.Heartbeat) reading {
 	direct := j.detector.Direct(e.ID, e.Period)
 	gossipIsLower := j.overdue(now, e) && j.limitOf(e) < direct
 	if j.stuck(now, e, reported) <= 0 || gossipIsLower {
@@ -123,7 +123,7 @@ func (j *Detector) currentDirectLimit(e *view.Entry) time.Duration {
 
 // StillStalled reports whether the heartbeat age that a dead peer has reported shows that it makes no progress. It uses the
 // current thresholds, which allow for a peer that has restarted with another pace.
-func (j *Detector) StillStalled(e *view.Entry, reported view.Beat) bool {
+func (j *Detector) StillStalled(e *view.Entry, reported view.Heartbeat) bool {
 	limit := min(j.limitOf(e), j.detector.Direct(e.ID, e.Period))
 	return reported.Age > max(limit, 2*e.Period)
 }

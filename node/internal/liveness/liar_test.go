@@ -41,7 +41,7 @@ func TestHintsAboutASlowPeer(t *testing.T) {
 	w.reportSuspect(liar, p, true)
 	w.run(100 * time.Millisecond)
 	p.recovers()
-	w.beat(p, 0)
+	w.heartbeat(p, 0)
 	w.run(2 * time.Second)
 	w.expectState(p, "alive")
 	if w.did("dead p0") {

@@ -43,7 +43,7 @@ type Hint struct {
 
 // HintOf returns a hint about e.
 func HintOf(e *view.Entry, stalled bool) Hint {
-	return Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: e.BeatSequence, Stalled: stalled}
+	return Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: e.HeartbeatSequence, Stalled: stalled}
 }
 
 // hint returns the hint that reports a suspicion.

@@ -153,7 +153,7 @@ func TestBackloggedSuspectIsSpared(t *testing.T) {
 func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
 	w := newWorld(t, 6)
 	for _, p := range w.peers {
-		p.beats = false
+		p.heartbeats = false
 	}
 	for range 5 {
 		w.suspend(4 * time.Second)
@@ -165,7 +165,7 @@ func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
 		w.run(100 * time.Millisecond)
 	}
 	for _, p := range w.peers {
-		p.beats = true
+		p.heartbeats = true
 	}
 	w.run(20 * time.Second)
 	if i := slices.IndexFunc(w.actions, func(what string) bool { return strings.HasPrefix(what, "dead") }); i >= 0 {

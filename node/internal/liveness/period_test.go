@@ -16,7 +16,7 @@ func TestDelayedMessageProvesNoStall(t *testing.T) {
 	p.stalls()
 	w.run(time.Second) // its last heartbeat arrives
 	sent := e.Seen
-	reported := view.Beat{Sequence: e.BeatSequence, Age: e.Period / 2}
+	reported := view.Heartbeat{Sequence: e.HeartbeatSequence, Age: e.Period / 2}
 
 	// The report arrives a minute late, which makes the peer a suspect. As the answer to a call that began when the
 	// heartbeat was fresh, it clears the suspicion.
@@ -35,7 +35,7 @@ func TestUnderstatedAgeHidesNoStall(t *testing.T) {
 	e := w.view.Get(p.id)
 	p.stalls()
 	w.run(time.Second)
-	reported := view.Beat{Sequence: e.BeatSequence} // claims an age of 0
+	reported := view.Heartbeat{Sequence: e.HeartbeatSequence} // claims an age of 0
 
 	later := w.now.Add(time.Minute)
 	w.detector.Met(later, e, reported)

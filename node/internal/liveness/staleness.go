@@ -76,7 +76,7 @@ const forever = time.Duration(math.MaxInt64)
 
 // A Staleness learns the heartbeat intervals of peers and derives failure thresholds from them.
 //
-//   - It tracks a peer from the first call of Completed or Beat until Forget. The caller must limit
+//   - It tracks a peer from the first call of Completed or Heartbeat until Forget. The caller must limit
 //     the number of peers.
 //   - Dead peers produce no samples, so they affect neither intervals nor the tolerance factor.
 //   - Each peer has a quota of ratios, so frequent heartbeats displace only its own history.

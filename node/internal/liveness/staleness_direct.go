@@ -9,7 +9,7 @@ import (
 
 const (
 	minSpan        = 8   // heartbeats needed to measure a peer's true interval
-	spanBeats      = 32  // it is then measured over this many heartbeats, or up to twice as many
+	spanHeartbeats = 32  // it is then measured over this many heartbeats, or up to twice as many
 	directFactor   = 2.0 // margin above the largest ratio of self-reported ages
 	initialDirect  = 6.0 // tolerance factor until minRatios ratios, or the peer's interval, are known
 	initialPeriods = 3.0 // replaces initialDirect for a peer that publishes well within its declared interval
@@ -38,9 +38,9 @@ type direct struct {
 	before              time.Duration // the interval before the last restart; 0 if unknown
 }
 
-// beat records a newer heartbeat, and reports whether it stored the pending ratio, keeping at most quota
+// heartbeat records a newer heartbeat, and reports whether it stored the pending ratio, keeping at most quota
 // ratios. A ratio is stored only once a newer heartbeat follows it, so dead peers contribute none.
-func (d *direct) beat(incarnation uint64, b mark, quota int) (stored bool) {
+func (d *direct) heartbeat(incarnation uint64, b mark, quota int) (stored bool) {
 	if incarnation != d.incarnation || b.sequence <= d.last.sequence { // the peer has begun a new hash chain
 		d.restart()
 		d.incarnation = incarnation
@@ -55,7 +55,7 @@ func (d *direct) beat(incarnation uint64, b mark, quota int) (stored bool) {
 	}
 	d.last = b
 	// Slide the window from first to last, so that the interval follows recent heartbeats.
-	if b.sequence-d.middle.sequence >= spanBeats {
+	if b.sequence-d.middle.sequence >= spanHeartbeats {
 		d.first, d.middle = d.middle, b
 	}
 	return stored
@@ -73,11 +73,11 @@ func (d *direct) restart() {
 
 // pace returns the interval at which the peer produces heartbeats, if it is known.
 func (d *direct) pace() (pace time.Duration, known bool) {
-	beats := d.last.sequence - d.first.sequence
-	if d.first.sequence == 0 || beats < minSpan {
+	heartbeats := d.last.sequence - d.first.sequence
+	if d.first.sequence == 0 || heartbeats < minSpan {
 		return 0, false
 	}
-	return (d.last.made - d.first.made) / time.Duration(beats), true //nolint:gosec // at most the length of a hash chain
+	return (d.last.made - d.first.made) / time.Duration(heartbeats), true //nolint:gosec // at most the length of a hash chain
 }
 
 // ratios holds ages divided by a heartbeat interval, oldest first. It must not be copied elsewhere,
@@ -100,15 +100,15 @@ func (s *ratios) add(ratio float32, quota int) {
 	s.top = slices.Max(s.list)
 }
 
-// Beat records a peer's newer heartbeat and the time when it was produced.
-func (d *Staleness) Beat(id pki.ID, incarnation, sequence uint64, made time.Time) {
+// Heartbeat records a peer's newer heartbeat and the time when it was produced.
+func (d *Staleness) Heartbeat(id pki.ID, incarnation, sequence uint64, made time.Time) {
 	if d.began.IsZero() {
 		d.began = made
 	}
 	at := d.track(id)
 	p := &d.peers[at].direct
 	quota := max(minShare, maxRatios/max(1, d.direct.peers))
-	stored := p.beat(incarnation, mark{made.Sub(d.began), sequence}, quota)
+	stored := p.heartbeat(incarnation, mark{made.Sub(d.began), sequence}, quota)
 	if stored {
 		d.direct.note(at, &p.ratios)
 	}

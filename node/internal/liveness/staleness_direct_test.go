@@ -9,13 +9,13 @@ import (
 
 var epoch = time.Unix(1_800_000_000, 0)
 
-// beats records the next n heartbeats of a peer that declares an interval of 1 s, gap apart. After each, the peer reports
+// heartbeats records the next n heartbeats of a peer that declares an interval of 1 s, gap apart. After each, the peer reports
 // reportedAge for it.
-func beats(d *Staleness, peer, n int, gap, reportedAge time.Duration) {
+func heartbeats(d *Staleness, peer, n int, gap, reportedAge time.Duration) {
 	last := d.peers[d.track(id(peer))].direct.last
 	for i := range n {
 		sequence := last.sequence + uint64(i) + 1
-		d.Beat(id(peer), 1, sequence, epoch.Add(time.Duration(sequence)*gap))
+		d.Heartbeat(id(peer), 1, sequence, epoch.Add(time.Duration(sequence)*gap))
 		d.Met(id(peer), sequence, reportedAge, time.Second)
 	}
 }
@@ -26,7 +26,7 @@ func TestMeasuredIntervalIgnoresMissedHeartbeats(t *testing.T) {
 	for _, step := range []uint64{1, 3, 40} {
 		d := NewStaleness(DefaultConfig())
 		for sequence := uint64(5); sequence < 500; sequence += step {
-			d.Beat(id(1), 7, sequence, epoch.Add(time.Duration(sequence)*4*time.Second))
+			d.Heartbeat(id(1), 7, sequence, epoch.Add(time.Duration(sequence)*4*time.Second))
 			measured := &d.peers[0].direct
 			pace, known := measured.pace()
 			wantKnown := sequence-5 >= minSpan
@@ -34,8 +34,8 @@ func TestMeasuredIntervalIgnoresMissedHeartbeats(t *testing.T) {
 				t.Fatalf("step %d, heartbeat %d: got interval %s and known = %v, want 4s from minSpan heartbeats on",
 					step, sequence, pace, known)
 			}
-			if span := measured.last.sequence - measured.first.sequence; span >= 2*spanBeats+step {
-				t.Fatalf("step %d: the interval is measured over %d heartbeats, want fewer than %d", step, span, 2*spanBeats+step)
+			if span := measured.last.sequence - measured.first.sequence; span >= 2*spanHeartbeats+step {
+				t.Fatalf("step %d: the interval is measured over %d heartbeats, want fewer than %d", step, span, 2*spanHeartbeats+step)
 			}
 		}
 	}
@@ -55,21 +55,21 @@ func TestDirectLimit(t *testing.T) {
 
 	// Five peers have an interval of 4 s and report ages of 3 s.
 	for p := 1; p <= 5; p++ {
-		beats(d, p, 5*spanBeats, 4*time.Second, 3*time.Second)
+		heartbeats(d, p, 5*spanHeartbeats, 4*time.Second, 3*time.Second)
 	}
 	expectLimit(1, 8*time.Second) // a factor of 2 x 0.75 is raised to the minimum
 
 	// Two of them report an age of three intervals.
-	beats(d, 2, 2, 4*time.Second, 12*time.Second)
+	heartbeats(d, 2, 2, 4*time.Second, 12*time.Second)
 	expectLimit(1, 8*time.Second) // one peer is ignored
-	beats(d, 3, 2, 4*time.Second, 12*time.Second)
+	heartbeats(d, 3, 2, 4*time.Second, 12*time.Second)
 	expectLimit(1, 24*time.Second) // a factor of 2 x 3
 	expectLimit(9, 6*time.Second)  // an unknown peer has only its declared interval
 
 	// Peer 4 speeds up, peer 1 restarts, and peer 5 dies and is forgotten.
-	beats(d, 4, 2*spanBeats, 100*time.Millisecond, 0)
+	heartbeats(d, 4, 2*spanHeartbeats, 100*time.Millisecond, 0)
 	expectLimit(4, 6*time.Second) // at least the declared interval times the tolerance factor
-	d.Beat(id(1), 2, 1, epoch.Add(time.Hour))
+	d.Heartbeat(id(1), 2, 1, epoch.Add(time.Hour))
 	expectLimit(1, 24*time.Second) // a new incarnation keeps the measured interval
 	d.Fell(id(5))
 	expectLimit(5, 24*time.Second) // so does a death
@@ -85,7 +85,7 @@ func TestStalledPeersDoNotRaiseDirectLimit(t *testing.T) {
 	const n = 9
 	d := NewStaleness(DefaultConfig())
 	for p := 1; p <= n; p++ {
-		beats(d, p, 40, time.Second, time.Second/2)
+		heartbeats(d, p, 40, time.Second, time.Second/2)
 	}
 	before := d.Direct(id(1), time.Second)
 
@@ -96,7 +96,7 @@ func TestStalledPeersDoNotRaiseDirectLimit(t *testing.T) {
 			d.Met(id(p), last, age, time.Second)
 		}
 		d.Fell(id(p))
-		d.Beat(id(p), 1, last+1, epoch.Add(2*time.Hour))
+		d.Heartbeat(id(p), 1, last+1, epoch.Add(2*time.Hour))
 	}
 	if after := d.Direct(id(1), time.Second); after != before {
 		t.Errorf("the threshold changed from %s to %s after the other peers stalled", before, after)
@@ -116,7 +116,7 @@ func TestFalseSelfReportsDoNotMoveDirectLimit(t *testing.T) {
 					if p <= liars && random.IntN(3) == 0 {
 						age = time.Hour
 					}
-					beats(d, p, 1, time.Second, age)
+					heartbeats(d, p, 1, time.Second, age)
 				}
 			}
 			return d.Direct(id(n-1), time.Second)
@@ -132,7 +132,7 @@ func TestFalseSelfReportsDoNotMoveDirectLimit(t *testing.T) {
 func TestForgetDropsDirectRatios(t *testing.T) {
 	d := NewStaleness(DefaultConfig())
 	for p := 1; p <= 20; p++ {
-		beats(d, p, 40, time.Second, time.Second)
+		heartbeats(d, p, 40, time.Second, time.Second)
 	}
 	if d.direct.peers != 20 {
 		t.Errorf("%d peers have ratios, want 20", d.direct.peers)
@@ -178,7 +178,7 @@ func (e *directWorld) hear(i int, sequence uint64, born float64) {
 		p.since = 0
 		p.answers = 0
 		p.fallen = false
-		e.d.Beat(id(i), 1, sequence, e.at(born))
+		e.d.Heartbeat(id(i), 1, sequence, e.at(born))
 	}
 }
 

@@ -10,14 +10,14 @@ import (
 func TestReturn(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
-		reason DeathReason
-		beats  int
+		reason     DeathReason
+		heartbeats int
 	}{{Silent, 1}, {Stalled, 2}} {
 		var p FailureHistory
 		p.Fell(start, start, c.reason, time.Second)
-		for beat := 1; beat <= c.beats; beat++ {
-			if got := p.Returns(start); got != (beat == c.beats) {
-				t.Errorf("%s: Returns at heartbeat %d = %v, want true only at heartbeat %d", c.reason, beat, got, c.beats)
+		for heartbeat := 1; heartbeat <= c.heartbeats; heartbeat++ {
+			if got := p.Returns(start); got != (heartbeat == c.heartbeats) {
+				t.Errorf("%s: Returns at heartbeat %d = %v, want true only at heartbeat %d", c.reason, heartbeat, got, c.heartbeats)
 			}
 		}
 		if p.Held(start) || !p.Returns(start) {

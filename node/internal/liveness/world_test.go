@@ -47,9 +47,9 @@ type event struct {
 type peer struct {
 	name             string
 	id               pki.ID
-	ladder           *view.Ladder
+	hashChain        *view.HashChain
 	sequence         uint64
-	beats            bool // it produces heartbeats, which reach the node by gossip
+	heartbeats       bool // it produces heartbeats, which reach the node by gossip
 	calls            bool // it calls the node once a second
 	answers, refuses bool
 	closed           time.Time // when its host closed its connections
@@ -95,17 +95,17 @@ func (w *world) ring(p *peer) {
 
 // add adds a healthy peer to the world and to the view, where it is unheard until its first heartbeat.
 func (w *world) add(name string, mode pki.Mode) *view.Entry {
-	p := &peer{name: name, id: pki.ID{1}, beats: true, calls: true, answers: true}
+	p := &peer{name: name, id: pki.ID{1}, heartbeats: true, calls: true, answers: true}
 	binary.BigEndian.PutUint32(p.id[1:], uint32(len(w.peers)))
 	random := rand.NewChaCha8(p.id)
-	ladder, err := view.NewLadder(random, p.id, 1)
+	hashChain, err := view.NewHashChain(random, p.id, 1)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	p.ladder = ladder
+	p.hashChain = hashChain
 	w.peers = append(w.peers, p)
-	e, _ := w.view.Put(w.now, &view.Contact{
-		ID: p.id, Name: name, Mode: mode, Sequence: 1, Incarnation: 1, Anchor: ladder.Anchor(), Period: time.Second,
+	e, _ := w.view.Put(w.now, &view.MemberRecord{
+		ID: p.id, Name: name, Mode: mode, Sequence: 1, Incarnation: 1, Anchor: hashChain.Anchor(), Period: time.Second,
 		NotAfter: start.Add(24 * time.Hour).Unix(),
 	})
 	// The peers tick at different tenths of a second.
@@ -118,8 +118,8 @@ func (w *world) after(d time.Duration, do func()) { w.later = append(w.later, ev
 
 // tick runs a peer's heartbeat and its call to the node, once a second.
 func (w *world) tick(p *peer) {
-	if p.beats {
-		w.beat(p, time.Duration(p.sequence*7%10)*w.gossipDelay)
+	if p.heartbeats {
+		w.heartbeat(p, time.Duration(p.sequence*7%10)*w.gossipDelay)
 	}
 	if p.calls && !w.cutOff {
 		w.detector.Heard(w.now, p.id)
@@ -127,15 +127,15 @@ func (w *world) tick(p *peer) {
 	w.after(time.Second, func() { w.tick(p) })
 }
 
-// beat produces a peer's next heartbeat, which reaches the node after age.
-func (w *world) beat(p *peer, age time.Duration) {
+// heartbeat produces a peer's next heartbeat, which reaches the node after age.
+func (w *world) heartbeat(p *peer, age time.Duration) {
 	p.sequence++
-	b := view.Beat{Sequence: p.sequence, Link: p.ladder.Link(p.sequence)}
+	b := view.Heartbeat{Sequence: p.sequence, Link: p.hashChain.Link(p.sequence)}
 	w.after(age, func() { w.hear(p, b, age) })
 }
 
 // hear handles a heartbeat as a node does.
-func (w *world) hear(p *peer, b view.Beat, age time.Duration) {
+func (w *world) hear(p *peer, b view.Heartbeat, age time.Duration) {
 	e := w.view.Get(p.id)
 	if e == nil || w.cutOff {
 		return
@@ -224,7 +224,7 @@ func (w *world) answer(p *peer, begun time.Time) {
 		return
 	}
 	w.detector.HeardAnswer(w.now, p.id, begun)
-	selfReport := view.Beat{Sequence: p.sequence, Age: e.Age(w.now)}
+	selfReport := view.Heartbeat{Sequence: p.sequence, Age: e.Age(w.now)}
 	if w.detector.Suspects(p.id) {
 		w.detector.Answered(w.now, e, begun, selfReport)
 	} else {

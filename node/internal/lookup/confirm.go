@@ -30,7 +30,7 @@ var errDisplaced = fmt.Errorf("%w; try again", ErrBusy)
 // list a member for minutes after it has stopped, changed its name or withdrawn a service.
 //
 // While none responds, it tries the displaced members again. If any remain, it returns errDisplaced with the records.
-func (f *Finder) confirm(ctx context.Context, members []*view.Contact) ([]*view.Contact, error) {
+func (f *Finder) confirm(ctx context.Context, members []*view.MemberRecord) ([]*view.MemberRecord, error) {
 	for try := 1; ; try++ {
 		result, err := f.probe(ctx, members)
 		if err != nil || len(result.displaced) == 0 {
@@ -50,20 +50,20 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) ([]*view.
 
 // A probeResult is the state of the probes of some members.
 type probeResult struct {
-	live      []*view.Contact // current records of those that respond
-	displaced []*view.Contact // have not responded, and are no longer pinned
-	waiting   []*view.Contact // are pinned, with a probe in flight
+	live      []*view.MemberRecord // current records of those that respond
+	displaced []*view.MemberRecord // have not responded, and are no longer pinned
+	waiting   []*view.MemberRecord // are pinned, with a probe in flight
 }
 
 // probe pins the members, and waits until one responds, no probe is in flight, or confirmTime has passed.
-func (f *Finder) probe(ctx context.Context, members []*view.Contact) (probeResult, error) {
+func (f *Finder) probe(ctx context.Context, members []*view.MemberRecord) (probeResult, error) {
 	if len(members) == 0 {
 		return probeResult{}, nil
 	}
 
 	began := time.Now()
 	renewed := began
-	var pinned []*view.Contact
+	var pinned []*view.MemberRecord
 	var result probeResult
 	err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
 		pinned = f.pinAll(now, m, members)
@@ -97,7 +97,7 @@ func (r probeResult) pending() bool { return len(r.live) == 0 && len(r.waiting) 
 
 // pinAll pins the members, and returns those that the machine accepted or that respond anyway. It refuses outdated and
 // revoked records, which must not be mistaken for displaced ones. It must run on the event loop.
-func (f *Finder) pinAll(now time.Time, m *gossip.Machine, members []*view.Contact) (pinned []*view.Contact) {
+func (f *Finder) pinAll(now time.Time, m *gossip.Machine, members []*view.MemberRecord) (pinned []*view.MemberRecord) {
 	for _, c := range members {
 		f.inUse.pin(now, m, c)
 		if isPinned(m, c) || m.Responsive(now, c.ID) {
@@ -108,11 +108,11 @@ func (f *Finder) pinAll(now time.Time, m *gossip.Machine, members []*view.Contac
 }
 
 // checkProbes classifies members that were pinned, and omits those whose probes failed. It must run on the event loop.
-func checkProbes(now time.Time, m *gossip.Machine, members []*view.Contact) (r probeResult) {
+func checkProbes(now time.Time, m *gossip.Machine, members []*view.MemberRecord) (r probeResult) {
 	for _, c := range members {
 		switch {
 		case m.Responsive(now, c.ID):
-			r.live = append(r.live, m.Held(c.ID).Contact)
+			r.live = append(r.live, m.Held(c.ID).MemberRecord)
 		case !isPinned(m, c):
 			r.displaced = append(r.displaced, c)
 		case m.Probing(c.ID):
@@ -123,7 +123,7 @@ func checkProbes(now time.Time, m *gossip.Machine, members []*view.Contact) (r p
 }
 
 // isPinned reports whether the view holds the member and keeps it. It must run on the event loop.
-func isPinned(m *gossip.Machine, c *view.Contact) bool {
+func isPinned(m *gossip.Machine, c *view.MemberRecord) bool {
 	e := m.Held(c.ID)
 	return e != nil && e.Pinned
 }

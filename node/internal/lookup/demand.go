@@ -101,7 +101,7 @@ func (f *Finder) excludeListed(ctx context.Context, l *wire.Lookup) int {
 	}
 	listed := f.directory.candidates(s, *l)
 	for _, e := range listed {
-		exclude(l, e.Contact)
+		exclude(l, e.MemberRecord)
 	}
 	return len(listed)
 }

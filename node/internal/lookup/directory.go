@@ -45,7 +45,7 @@ type Directory struct {
 	Examine func(context.Context) (Examination, error)
 
 	// Announced is called with the sender of a lookup that names it. It must not block. Set it before the first lookup.
-	Announced func(*view.Contact)
+	Announced func(*view.MemberRecord)
 
 	// Rivals returns a test for the other members that have the member address of one of the given ones. Set it before the
 	// first lookup.
@@ -55,14 +55,14 @@ type Directory struct {
 	Restored bool
 
 	peers    Peers
-	verify   func(pki.Envelope) (*view.Contact, error)
+	verify   func(pki.Envelope) (*view.MemberRecord, error)
 	admitted AdmissionVerifier
 	throttle *throttle
 	recent   recent
 }
 
 // NewDirectory returns the directory of a node. Verify must validate a signed member record.
-func NewDirectory(peers Peers, verify func(pki.Envelope) (*view.Contact, error), admitted AdmissionVerifier) *Directory {
+func NewDirectory(peers Peers, verify func(pki.Envelope) (*view.MemberRecord, error), admitted AdmissionVerifier) *Directory {
 	return &Directory{peers: peers, verify: verify, admitted: admitted, throttle: newThrottle()}
 }
 
@@ -87,14 +87,14 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (engine
 	}}
 
 	var found []wire.Record
-	if s.Self.Mode == pki.Server && !s.Self.Left && d.matches(l, s.Self.Contact) {
+	if s.Self.Mode == pki.Server && !s.Self.Left && d.matches(l, s.Self.MemberRecord) {
 		found = append(found, recordOf(s.Self, true))
 	}
 	for _, e := range d.candidates(s, l) {
 		found = append(found, recordOf(e, false))
 	}
 	for _, r := range d.recent.matching(l) {
-		if _, listed := s.Get(r.ID); !listed && d.matches(l, r.Contact) { // the view is more current for a listed member
+		if _, listed := s.Get(r.ID); !listed && d.matches(l, r.MemberRecord) { // the view is more current for a listed member
 			found = append(found, r)
 		}
 	}
@@ -113,7 +113,7 @@ func (d *Directory) candidates(s *ViewSnapshot, l wire.Lookup) []Entry {
 	var pinned, others []Entry
 	for _, e := range s.Entries {
 		switch {
-		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !d.matches(l, e.Contact):
+		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !d.matches(l, e.MemberRecord):
 		case e.Pinned:
 			pinned = append(pinned, e)
 		default:
@@ -151,7 +151,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (engine.Records, 
 		}
 	}
 
-	if matches(l, s.Self.Contact) {
+	if matches(l, s.Self.MemberRecord) {
 		self := recordOf(s.Self, true)
 		self.Diagnosis = diagnosis
 		if s.Overdue { // its own report outranks those of its peers
@@ -175,7 +175,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (engine.Records, 
 // absentRecords returns the records of the members in s that match l and cannot answer for themselves.
 func absentRecords(l wire.Lookup, s *ViewSnapshot) (records []wire.Record) {
 	for _, e := range s.Entries {
-		if !answersItself(e) && e.Listed && matches(l, e.Contact) {
+		if !answersItself(e) && e.Listed && matches(l, e.MemberRecord) {
 			records = append(records, listed(l, e))
 		}
 	}
@@ -184,7 +184,7 @@ func absentRecords(l wire.Lookup, s *ViewSnapshot) (records []wire.Record) {
 	}
 
 	for _, a := range s.Expected {
-		if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
+		if r := wire.ExpectedRecord(a); matches(l, r.MemberRecord) {
 			records = append(records, r)
 		}
 	}
@@ -232,12 +232,12 @@ func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
 		return r, false
 	}
 	wantedAsLost := l.Lost && r.Lost()
-	return r, wantedAsLost || d.matches(l, r.Contact)
+	return r, wantedAsLost || d.matches(l, r.MemberRecord)
 }
 
 // matches is like the package-level function matches, but also requires the lookup's role, according to this node's
 // grants.
-func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
+func (d *Directory) matches(l wire.Lookup, c *view.MemberRecord) bool {
 	if !matches(l, c) {
 		return false
 	}
@@ -249,7 +249,7 @@ func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
 
 // matches reports whether a member record fits the lookup's name or ID, service, tags and subjects, and is newer than
 // any version that the lookup excludes. It ignores the role.
-func matches(l wire.Lookup, c *view.Contact) bool {
+func matches(l wire.Lookup, c *view.MemberRecord) bool {
 	if l.Peer != "" && c.Name != l.Peer && !hasPrefix(c.ID, l.Peer) {
 		return false
 	}
@@ -271,7 +271,7 @@ func matches(l wire.Lookup, c *view.Contact) bool {
 func hasPrefix(id pki.ID, text string) bool { return strings.Contains(text, "_") && id.HasPrefix(text) }
 
 func recordOf(e Entry, own bool) wire.Record {
-	return wire.Record{Contact: e.Contact, State: e.State, Stalled: e.Stalled, Age: e.Age, Own: own, Depth: e.Chain.Depth()}
+	return wire.Record{MemberRecord: e.MemberRecord, State: e.State, Stalled: e.Stalled, Age: e.Age, Own: own, Depth: e.Chain.Depth()}
 }
 
 func answer(r wire.Record, signed bool) fanout.Answer {

@@ -17,12 +17,12 @@ import (
 
 // A genuine record of a member that was not asked for must not end a search.
 func TestAnswersMustMatch(t *testing.T) {
-	c := &view.Contact{
+	c := &view.MemberRecord{
 		ID: pki.ID{1}, Name: "db", Mode: pki.Server, Sequence: 5, Serves: []string{"pkg.Search"}, Tags: []string{"zone=eu"},
-		Sealed: pki.Envelope{Payload: []byte("db"), Seal: make([]byte, pki.SealSize)},
+		Envelope: pki.Envelope{Payload: []byte("db"), Signature: make([]byte, pki.SignatureSize)},
 	}
-	d := NewDirectory(nil, func(pki.Envelope) (*view.Contact, error) { return c, nil }, nil)
-	a := answer(wire.Record{Contact: c, State: view.Alive}, true)
+	d := NewDirectory(nil, func(pki.Envelope) (*view.MemberRecord, error) { return c, nil }, nil)
+	a := answer(wire.Record{MemberRecord: c, State: view.Alive}, true)
 	a.Name = "web" // not signed, so it must not count
 	for _, test := range []struct {
 		l    wire.Lookup
@@ -51,7 +51,7 @@ func TestAnswersMustMatch(t *testing.T) {
 func TestRank(t *testing.T) {
 	// record returns the rank of a report. own says whether it comes from the member itself.
 	record := func(mode pki.Mode, sequence uint64, state view.State, own bool) uint64 {
-		return rank(wire.Record{Contact: &view.Contact{Mode: mode, Sequence: sequence}, State: state, Own: own})
+		return rank(wire.Record{MemberRecord: &view.MemberRecord{Mode: mode, Sequence: sequence}, State: state, Own: own})
 	}
 	for what, pair := range map[string][2]uint64{
 		"a member's own report":       {record(pki.Server, 1, view.Alive, true), record(pki.Server, 1<<63, view.Dead, false)},
@@ -131,7 +131,7 @@ func TestRelayedResultsExpire(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var a, b recent
 		for i := range 2 * maxRecent {
-			a.add(wire.Record{Contact: &view.Contact{ID: pki.ID{byte(i)}}})
+			a.add(wire.Record{MemberRecord: &view.MemberRecord{ID: pki.ID{byte(i)}}})
 		}
 		if n := len(a.matching(wire.Lookup{})); n != maxRecent {
 			t.Errorf("%d records are cached, want %d", n, maxRecent)

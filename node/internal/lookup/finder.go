@@ -104,7 +104,7 @@ func NewFinder(d *Directory, engine *engine.Engine, loop Loop) *Finder {
 // Find returns server-mode members that match l and respond, and pins them in the view. It searches
 // the network only if the view has none, and the last match for a name or ID does not respond. A failed search is
 // cached, and concurrent calls share one. It returns ErrBusy if other lookups keep displacing a match from the view.
-func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
+func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.MemberRecord, error) {
 	var searchErr error
 	for {
 		// Check the view even after a failed search, because gossip may have brought a match.
@@ -127,7 +127,7 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 }
 
 // Expect makes the next lookup of a member's ID try its record, even if a search has just failed.
-func (f *Finder) Expect(c *view.Contact) {
+func (f *Finder) Expect(c *view.MemberRecord) {
 	l := wire.Lookup{Peer: c.ID.String()}
 	f.remembered.put(l.Peer, c)
 	f.clearFailure(l)
@@ -185,7 +185,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				next, err := f.extend(ctx, l, len(found)) // the pause covers any error
 				undecided = len(found) == 0 && errors.Is(err, errDisplaced)
 				wait = min(wait, time.Until(next))
-			case l.Peer == "" && peersOf(s)[found[0].ID].Distance > farRTT: // even the nearest match is far away
+			case l.Peer == "" && peersOf(s)[found[0].ID].RTT > farRTT: // even the nearest match is far away
 				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}
@@ -205,7 +205,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 }
 
 // listed pins up to MaxProviders matches in the view, and returns those that respond.
-func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
+func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.MemberRecord, error) {
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
 		return nil, err
@@ -215,16 +215,16 @@ func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, er
 }
 
 // matching returns the member records that match l.
-func (f *Finder) matching(l wire.Lookup, records []*view.Contact) []*view.Contact {
-	return lists.Filter(records, func(c *view.Contact) bool { return f.directory.matches(l, c) })
+func (f *Finder) matching(l wire.Lookup, records []*view.MemberRecord) []*view.MemberRecord {
+	return lists.Filter(records, func(c *view.MemberRecord) bool { return f.directory.matches(l, c) })
 }
 
 // nearest returns up to limit live matches in the view, nearest group first.
-func (f *Finder) nearest(s *ViewSnapshot, l wire.Lookup, limit int) []*view.Contact {
-	members := lists.Map(f.directory.candidates(s, l), func(e Entry) *view.Contact { return e.Contact })
+func (f *Finder) nearest(s *ViewSnapshot, l wire.Lookup, limit int) []*view.MemberRecord {
+	members := lists.Map(f.directory.candidates(s, l), func(e Entry) *view.MemberRecord { return e.MemberRecord })
 	if len(members) > 1 {
 		peers := peersOf(s)
-		members = latency.NearestFirst(members, func(c *view.Contact) int { return peers[c.ID].Rank })
+		members = latency.NearestFirst(members, func(c *view.MemberRecord) int { return peers[c.ID].Rank })
 	}
 	return members[:min(len(members), limit)]
 }
@@ -323,7 +323,7 @@ func (f *Finder) target(l wire.Lookup) *target {
 }
 
 // unresponsive returns the error for a match that was not seen to respond.
-func unresponsive(c *view.Contact) error {
+func unresponsive(c *view.MemberRecord) error {
 	if err := c.CheckRelease(); err != nil { // the machine has refused to pin it
 		return fmt.Errorf("%w; until then, %w", err, ErrUnresponsive)
 	}

@@ -17,12 +17,12 @@ const renewEvery = gossip.MaxPinned / 8
 // so a node that looks up many names would otherwise lose its providers long before their pins are next refreshed.
 type inUse struct {
 	mu      sync.Mutex
-	members map[*wire.Lookup][]*view.Contact
+	members map[*wire.Lookup][]*view.MemberRecord
 	newPins int // since the last renewal
 }
 
 // set replaces the members that are kept for a lookup. With none, it forgets the lookup.
-func (u *inUse) set(l *wire.Lookup, members []*view.Contact) {
+func (u *inUse) set(l *wire.Lookup, members []*view.MemberRecord) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(members) == 0 {
@@ -30,13 +30,13 @@ func (u *inUse) set(l *wire.Lookup, members []*view.Contact) {
 		return
 	}
 	if u.members == nil {
-		u.members = map[*wire.Lookup][]*view.Contact{}
+		u.members = map[*wire.Lookup][]*view.MemberRecord{}
 	}
 	u.members[l] = members
 }
 
 // pin pins c without displacing a member that is in use. It must run on the event loop.
-func (u *inUse) pin(now time.Time, m *gossip.Machine, c *view.Contact) {
+func (u *inUse) pin(now time.Time, m *gossip.Machine, c *view.MemberRecord) {
 	if !isPinned(m, c) {
 		u.countNewPin(now, m)
 	}
@@ -45,7 +45,7 @@ func (u *inUse) pin(now time.Time, m *gossip.Machine, c *view.Contact) {
 
 // renew makes the pins of the members the most recent ones. Each counts as a new pin, because it moves the members in
 // use closer to their release. It must run on the event loop.
-func (u *inUse) renew(now time.Time, m *gossip.Machine, members []*view.Contact) {
+func (u *inUse) renew(now time.Time, m *gossip.Machine, members []*view.MemberRecord) {
 	for _, c := range members {
 		u.countNewPin(now, m)
 		m.Pin(now, c)
@@ -65,7 +65,7 @@ func (u *inUse) countNewPin(now time.Time, m *gossip.Machine) {
 	for _, members := range u.members { // the order does not matter
 		for _, c := range members {
 			if e := m.Held(c.ID); e != nil && e.Pinned {
-				m.Pin(now, e.Contact)
+				m.Pin(now, e.MemberRecord)
 			}
 		}
 	}

@@ -69,13 +69,13 @@ func (f *Finder) merge(l wire.Lookup, s *ViewSnapshot, result fanout.Result) Lis
 	records := map[pki.ID]wire.Record{}
 	// Keep the highest-ranking report about each member other than this node.
 	for _, a := range result.Answers {
-		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID && (records[r.ID].Contact == nil || rank(r) > rank(records[r.ID])) {
+		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID && (records[r.ID].MemberRecord == nil || rank(r) > rank(records[r.ID])) {
 			records[r.ID] = r
 		}
 	}
 
 	for _, e := range s.Entries {
-		if !e.Listed || !matches(l, e.Contact) {
+		if !e.Listed || !matches(l, e.MemberRecord) {
 			continue
 		}
 		local := listed(l, e)

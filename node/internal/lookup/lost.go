@@ -56,7 +56,7 @@ func (f *Finder) probeLost(ctx context.Context, s *ViewSnapshot, l wire.Lookup) 
 		unreachable := e.Unreachable && !e.State.Fallen()
 		failed := e.State == view.Dead || unreachable
 		mayRestart := e.State == view.Left && !s.Whole // gossip brings a return to a whole view
-		return (failed || mayRestart) && e.Age < view.Forget && f.directory.matches(l, e.Contact)
+		return (failed || mayRestart) && e.Age < view.Forget && f.directory.matches(l, e.MemberRecord)
 	})
 	if len(lost) == 0 {
 		return false

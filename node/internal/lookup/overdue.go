@@ -133,7 +133,7 @@ func applyExcuses(entries map[pki.ID]Entry, l wire.Lookup, missed []fanout.Membe
 // excused reports whether no answer is due from a member that a query has missed.
 func excused(e Entry, l wire.Lookup, why fanout.Reason) bool {
 	// With any later reason, the member may have run its handler, because it has newer tags than the view.
-	lacksTags := why <= fanout.Unreachable && !matches(l, e.Contact)
+	lacksTags := why <= fanout.Unreachable && !matches(l, e.MemberRecord)
 	departed := e.State == view.Left || e.State == view.Evicted
 	vanishedPod := e.Standing() && silent(e)
 	return lacksTags || departed || vanishedPod

@@ -38,7 +38,7 @@ type ViewSnapshot struct {
 
 // An Entry is a member as the node knows it.
 type Entry struct {
-	*view.Contact
+	*view.MemberRecord
 	State       view.State
 	Listed      bool // see view.Entry.Listed
 	Stalled     bool
@@ -53,16 +53,16 @@ type Entry struct {
 // EntryOf copies an entry of the view.
 func EntryOf(now time.Time, e *view.Entry) Entry {
 	return Entry{
-		Contact: e.Contact, State: e.State, Listed: e.Listed(), Stalled: e.Reason == liveness.Stalled.String(),
+		MemberRecord: e.MemberRecord, State: e.State, Listed: e.Listed(), Stalled: e.Reason == liveness.Stalled.String(),
 		Recovered: recovered(now, e), Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
 		Born: e.Born(), UnreachedAt: e.UnreachedAt,
 	}
 }
 
 // Standing reports whether the member joined with a standing token.
-func (e Entry) Standing() bool { return standing(e.Contact) }
+func (e Entry) Standing() bool { return standing(e.MemberRecord) }
 
-func standing(c *view.Contact) bool {
+func standing(c *view.MemberRecord) bool {
 	_, ok := c.Chain.StandingToken()
 	return ok
 }
@@ -78,7 +78,7 @@ func (s *ViewSnapshot) Get(id pki.ID) (Entry, bool) {
 
 func take(now time.Time, m *gossip.Machine) *ViewSnapshot {
 	s := &ViewSnapshot{
-		Self:    Entry{Contact: m.Contact(), State: view.Alive, Age: m.Beat(now).Age},
+		Self:    Entry{MemberRecord: m.MemberRecord(), State: view.Alive, Age: m.Heartbeat(now).Age},
 		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), Overdue: m.Overdue(now), taken: time.Now(),
 	}
 	s.Whole = m.Whole(now)
@@ -112,8 +112,8 @@ func recovered(now time.Time, e *view.Entry) bool {
 
 func peerOf(e *view.Entry, place gossip.Place) engine.Peer {
 	p := engine.Peer{
-		ID: e.ID, Name: e.Name, Tags: e.Tags, Standing: standing(e.Contact), Active: e.Active,
-		Rank: place.Rank, Distance: place.Distance, P99: place.P99,
+		ID: e.ID, Name: e.Name, Tags: e.Tags, Standing: standing(e.MemberRecord), Active: e.Active,
+		Rank: place.Rank, RTT: place.RTT, P99: place.P99,
 	}
 	switch {
 	case e.State == view.Dead: // recovered, whatever the calls from before say
@@ -143,7 +143,7 @@ func NewViewCache(loop Loop) *ViewCache {
 // Observe discards the snapshot if the effects of a turn have outdated it. The loop must call it
 // after every turn.
 func (c *ViewCache) Observe(e gossip.Effects) {
-	if e.Order || e.Links || e.Trust || e.Save.Own != nil || len(e.Notices) > 0 {
+	if e.Order || e.Links || e.Trust || e.Save.Own != nil || len(e.Events) > 0 {
 		c.current.Store(nil)
 	}
 }

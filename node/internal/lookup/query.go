@@ -179,7 +179,7 @@ func unanswered(s *ViewSnapshot, l wire.Lookup, listing Listing, r fanout.Result
 	// An answer is due from every matching server that is not evicted.
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
 		evicted[m.ID] = m.State == view.Evicted
-		if m.Mode == pki.Server && !evicted[m.ID] && matches(l, m.Contact) {
+		if m.Mode == pki.Server && !evicted[m.ID] && matches(l, m.MemberRecord) {
 			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
 		}
 	}
@@ -189,7 +189,7 @@ func unanswered(s *ViewSnapshot, l wire.Lookup, listing Listing, r fanout.Result
 		e, known := s.Get(m.ID)
 		missed := m.Reason != 0 && !evicted[m.ID]
 		if missed && len(l.Tags) > 0 {
-			missed = known && matches(l, e.Contact) // only its member record shows whether it has the tags
+			missed = known && matches(l, e.MemberRecord) // only its member record shows whether it has the tags
 		}
 		if _, listed := due[m.ID]; listed || missed {
 			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)

@@ -59,7 +59,7 @@ func (r *recent) matching(l wire.Lookup) (records []wire.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.records { // the order does not matter
-		if !c.expired() && matches(l, c.Contact) {
+		if !c.expired() && matches(l, c.MemberRecord) {
 			c.Age += time.Since(c.at)
 			records = append(records, c.Record)
 		}

@@ -23,16 +23,16 @@ const (
 // a metrics scraper, cannot keep them in its view, and could not search for them as fast as it calls them.
 type remembered struct {
 	mu      sync.Mutex
-	records map[string]*view.Contact
+	records map[string]*view.MemberRecord
 }
 
 // put remembers the match for a name or ID. At the limit, it forgets an arbitrary other one, because the oldest is the
 // one that a scraper needs next.
-func (r *remembered) put(peer string, c *view.Contact) {
+func (r *remembered) put(peer string, c *view.MemberRecord) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.records == nil {
-		r.records = map[string]*view.Contact{}
+		r.records = map[string]*view.MemberRecord{}
 	}
 
 	delete(r.records, peer)
@@ -46,7 +46,7 @@ func (r *remembered) put(peer string, c *view.Contact) {
 }
 
 // get returns the last match for a name or ID, or nil.
-func (r *remembered) get(peer string) *view.Contact {
+func (r *remembered) get(peer string) *view.MemberRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.records[peer]
@@ -70,7 +70,7 @@ func (f *Finder) recall(ctx context.Context, l wire.Lookup) (bool, error) {
 		return false, nil
 	}
 
-	live, err := f.confirm(ctx, []*view.Contact{c})
+	live, err := f.confirm(ctx, []*view.MemberRecord{c})
 	if errors.Is(err, errDisplaced) {
 		return false, err
 	}

@@ -10,7 +10,7 @@ import (
 func TestRememberedRecordsAreLimited(t *testing.T) {
 	var r remembered
 	for i := range 2 * maxRemembered {
-		c := &view.Contact{Name: fmt.Sprint("m", i)}
+		c := &view.MemberRecord{Name: fmt.Sprint("m", i)}
 		r.put(c.Name, c)
 		if r.get(c.Name) != c {
 			t.Fatalf("the newest record, of %s, is not remembered", c.Name)

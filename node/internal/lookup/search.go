@@ -91,16 +91,16 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	}
 
 	l.Signed = true
-	known := []*view.Contact{s.Self.Contact}
+	known := []*view.MemberRecord{s.Self.MemberRecord}
 	for _, e := range s.Entries {
 		// A named member that has not answered may be found again, so that the error does not deny that it exists.
 		if l.Peer == "" || e.State != view.Unheard {
-			known = append(known, e.Contact)
+			known = append(known, e.MemberRecord)
 		}
 	}
 	known = f.matching(l, known)
 
-	var silent *view.Contact // a match that did not respond
+	var silent *view.MemberRecord // a match that did not respond
 	var coverage fanout.Coverage
 	for ringIndex, stale := 0, 0; ringIndex < len(rings) && stale <= maxStale; {
 		// An optional search does not flood the network if another node has just done so.
@@ -108,7 +108,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			break
 		}
 
-		var found []*view.Contact
+		var found []*view.MemberRecord
 		if found, coverage, err = f.ask(ctx, l, known, ringIndex); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 		known = append(known, found...)
 		stale++ // counts unless one of these matches responds
 		// Other nodes may report an old record that matches. Drop it if this node has a newer one.
-		found = slices.DeleteFunc(found, func(c *view.Contact) bool {
+		found = slices.DeleteFunc(found, func(c *view.MemberRecord) bool {
 			e, listed := s.Get(c.ID)
 			return listed && e.Sequence > c.Sequence
 		})
@@ -159,7 +159,7 @@ func (f *Finder) anyDropped(ctx context.Context, entries []Entry) bool {
 
 // searchError returns the error of a search that has pinned no match that responds. Silent is a match that did not
 // respond, or nil.
-func searchError(silent *view.Contact, coverage fanout.Coverage) error {
+func searchError(silent *view.MemberRecord, coverage fanout.Coverage) error {
 	switch {
 	case silent != nil:
 		return unresponsive(silent)
@@ -172,7 +172,7 @@ func searchError(silent *view.Contact, coverage fanout.Coverage) error {
 }
 
 // ask searches one ring for matches other than the known ones.
-func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, ring int) ([]*view.Contact, fanout.Coverage, error) {
+func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.MemberRecord, ring int) ([]*view.MemberRecord, fanout.Coverage, error) {
 	exclude(&l, known...)
 	question, err := wire.EncodeLookup(l)
 	if err != nil {
@@ -182,10 +182,10 @@ func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, 
 	if errors.Is(err, fanout.ErrBusy) {
 		return nil, 0, ErrBusy
 	}
-	var found []*view.Contact
+	var found []*view.MemberRecord
 	for _, a := range result.Answers {
 		if r, ok := f.directory.read(l, a); ok {
-			found = append(found, r.Contact)
+			found = append(found, r.MemberRecord)
 		}
 	}
 	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
@@ -193,7 +193,7 @@ func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, 
 }
 
 // exclude keeps member records from matching l. Beyond the limit, it drops the oldest exclusions.
-func exclude(l *wire.Lookup, records ...*view.Contact) {
+func exclude(l *wire.Lookup, records ...*view.MemberRecord) {
 	known := slices.Clip(l.Known) // copies of l share the array
 	for _, c := range records {
 		known = append(known, wire.Version{Node: c.ID.Prefix(), Sequence: c.Sequence})

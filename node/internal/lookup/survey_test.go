@@ -49,23 +49,23 @@ const (
 )
 
 type fleetMember struct {
-	fleet     *fleet
-	contact   *view.Contact
-	condition condition
-	snapshot  *ViewSnapshot
-	directory *Directory
-	engine    *engine.Engine
+	fleet        *fleet
+	memberRecord *view.MemberRecord
+	condition    condition
+	snapshot     *ViewSnapshot
+	directory    *Directory
+	engine       *engine.Engine
 }
 
 // newFleet returns size servers. Each has about six active peers, which are all that it lists. The first is healthy.
 func newFleet(size int, random *rand.Rand, conditionOf func() condition) *fleet {
 	f := &fleet{byID: map[pki.ID]*fleetMember{}}
 	for i := range size {
-		c := &view.Contact{
+		c := &view.MemberRecord{
 			ID: pki.ID{1, byte(i >> 8), byte(i)}, Name: fmt.Sprintf("worker-%d", i), Mode: pki.Server, Sequence: 1_800_000_000_000,
 			Addresses: []string{fmt.Sprintf("10.0.%d.%d:7401", i/250, i%250+1)}, Features: view.Features, Release: "v0.8.0",
 		}
-		m := &fleetMember{fleet: f, contact: c, snapshot: &ViewSnapshot{Self: Entry{Contact: c, State: view.Alive}}}
+		m := &fleetMember{fleet: f, memberRecord: c, snapshot: &ViewSnapshot{Self: Entry{MemberRecord: c, State: view.Alive}}}
 		if i > 0 {
 			m.condition = conditionOf()
 		}
@@ -104,19 +104,19 @@ func answeringAmong(members []*fleetMember, random *rand.Rand) *fleetMember {
 
 // list adds a peer to the member's view.
 func (m *fleetMember) list(peer *fleetMember) {
-	s, id := m.snapshot, peer.contact.ID
+	s, id := m.snapshot, peer.memberRecord.ID
 	if _, listed := s.Get(id); listed {
 		return
 	}
 
-	e := Entry{Contact: peer.contact, State: view.Alive, Listed: true}
+	e := Entry{MemberRecord: peer.memberRecord, State: view.Alive, Listed: true}
 	switch peer.condition {
 	case dead:
 		e.State = view.Dead
 	case left:
 		e.State = view.Left
 	default:
-		s.Peers = append(s.Peers, engine.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true})
+		s.Peers = append(s.Peers, engine.Peer{ID: id, Name: peer.memberRecord.Name, RTT: 2 * oneWay, Active: true})
 	}
 	s.Entries = append(s.Entries, e)
 	slices.SortFunc(s.Entries, func(a, b Entry) int { return a.ID.Compare(b.ID) })
@@ -157,7 +157,7 @@ func (m *fleetMember) Admissions(context.Context) (records.AdmissionLog, error) 
 func (m *fleetMember) Peers() []engine.Peer { return m.snapshot.Peers }
 func (m *fleetMember) Warm(pki.ID) bool     { return true }
 func (m *fleetMember) Links() []fanout.Link { return nil }
-func (m *fleetMember) Name() string         { return m.contact.Name }
+func (m *fleetMember) Name() string         { return m.memberRecord.Name }
 
 func (m *fleetMember) Neighborhood(context.Context) (*engine.Neighborhood, error) {
 	return &m.snapshot.Neighborhood, nil
@@ -172,7 +172,7 @@ func (m *fleetMember) Ask(ctx context.Context, to pki.ID, r engine.Request, acce
 	}
 
 	time.Sleep(oneWay)
-	response, err := peer.engine.Serve(ctx, m.contact.ID, r, func(seen bool) error {
+	response, err := peer.engine.Serve(ctx, m.memberRecord.ID, r, func(seen bool) error {
 		accepted(seen)
 		return nil
 	})

@@ -63,9 +63,9 @@ type renewal struct {
 
 // renewalOf schedules the renewal of a certificate that is issued now. The jitter, a random byte, keeps nodes
 // from all renewing at once.
-func renewalOf(now time.Time, leaf pki.LeafClaims, life time.Duration, jitter byte) renewal {
+func renewalOf(now time.Time, cert pki.CertificateClaims, life time.Duration, jitter byte) renewal {
 	fraction := rotateFrom + rotateSpread*float64(jitter)/255
-	return renewal{begins: leaf.NotBefore, at: now.Round(0).Add(time.Duration(float64(life) * fraction))}
+	return renewal{begins: cert.NotBefore, at: now.Round(0).Add(time.Duration(float64(life) * fraction))}
 }
 
 // due reports whether the certificate is old enough, or the clock was set back to before its start.
@@ -87,32 +87,32 @@ func (r *Rotator) NextEpoch(now time.Time, machine *gossip.Machine) error {
 // and when peers report a later epoch to a node that was restored from a backup.
 func (r *Rotator) followEpoch(now time.Time, machine *gossip.Machine) {
 	m := r.Self.Member()
-	leaf := r.Self.Leaf()
+	cert := r.Self.Certificate()
 	epoch := machine.Epoch()
-	if m == nil || leaf == nil || leaf.Claims.Epoch == epoch {
+	if m == nil || cert == nil || cert.Claims.Epoch == epoch {
 		return
 	}
 	if err := r.Issue(now, m.Genesis, m.Chain(), epoch); err != nil {
 		r.Log.Error("failed to create certificate", "error", err)
 		return
 	}
-	r.Events.Emit(gossip.Notice{Kind: gossip.KindRotated, Severity: gossip.Info,
+	r.Events.Emit(gossip.Event{Kind: gossip.KindRotated, Severity: gossip.Info,
 		Detail: fmt.Sprintf("new certificate, epoch %d", epoch)})
 }
 
 // Issue creates the certificate of an epoch, puts it into use and schedules its renewal. It runs in
 // the event loop.
 func (r *Rotator) Issue(now time.Time, genesis pki.Genesis, chain pki.Chain, epoch uint64) error {
-	leaf, err := pki.MintLeaf(r.Random, r.Self.Identity, genesis.Network(), chain, epoch, now, r.Settings().Leaf.Life)
+	cert, err := pki.MintCertificate(r.Random, r.Self.Identity, genesis.Network(), chain, epoch, now, r.Settings().Leaf.Life)
 	if err != nil {
 		return err
 	}
-	r.Self.SetLeaf(leaf)
+	r.Self.SetCertificate(cert)
 	var jitter [1]byte
 	if _, err := r.Random.Read(jitter[:]); err != nil {
 		return err
 	}
-	r.renewal = renewalOf(now, leaf.Claims, r.Settings().Leaf.Life, jitter[0])
+	r.renewal = renewalOf(now, cert.Claims, r.Settings().Leaf.Life, jitter[0])
 	return nil
 }
 
@@ -132,7 +132,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (core.Rotated, error)
 		return core.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 
-	out := core.Rotated{Leaf: r.Self.Leaf().Claims}
+	out := core.Rotated{Certificate: r.Self.Certificate().Claims}
 	if !revoke {
 		return out, nil
 	}
@@ -140,8 +140,8 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (core.Rotated, error)
 	m.RedialOwn()
 	out.Redialled = r.redial(ctx, m)
 	err = r.Loop.Durably(ctx, r.Loop.Do, func(now time.Time, machine *gossip.Machine) error {
-		err := machine.RevokeLeaves(now)
-		out.MinEpoch = machine.Contact().MinEpoch
+		err := machine.RevokeCertificates(now)
+		out.MinEpoch = machine.MemberRecord().MinEpoch
 		return err
 	})
 	if err != nil {

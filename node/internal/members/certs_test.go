@@ -11,9 +11,9 @@ import (
 // it was issued. The times must have no monotonic reading, because the monotonic clock shows neither case.
 func TestRenewalUsesTheWallClock(t *testing.T) {
 	now := time.Now()
-	leaf := pki.LeafClaims{NotBefore: now.Add(-pki.LeafBackdate).Round(0), NotAfter: now.Add(24 * time.Hour).Round(0)}
+	cert := pki.CertificateClaims{NotBefore: now.Add(-pki.CertificateBackdate).Round(0), NotAfter: now.Add(24 * time.Hour).Round(0)}
 	for _, jitter := range []byte{0, 255} {
-		r := renewalOf(now, leaf, 24*time.Hour, jitter)
+		r := renewalOf(now, cert, 24*time.Hour, jitter)
 		if r.at != r.at.Round(0) || r.begins != r.begins.Round(0) { // Round(0) strips a monotonic reading
 			t.Errorf("a time has a monotonic reading: %s, %s", r.at, r.begins)
 		}

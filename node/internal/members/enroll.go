@@ -29,7 +29,7 @@ const TokenLife = 30 * time.Minute
 type Dialer interface {
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	DialFor(observed string) transport.Dialer
-	DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error)
+	DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.CertificateClaims, error)
 	CheckAddress(address, observed string) error
 	GossipAddresses(cfg *config.Config, bound string) []string
 	RegisterAddresses(core.Listeners) []string
@@ -87,7 +87,7 @@ func (e *Enroller) Hooks() core.Hooks {
 // alertEvicted logs this node's own eviction to Alerts, so that a program without a logger still learns of it.
 // If Alerts is the same as Log, the event is in the log already.
 func (e *Enroller) alertEvicted(effects gossip.Effects) {
-	for _, event := range effects.Notices {
+	for _, event := range effects.Events {
 		if event.Kind == gossip.KindEvicted && event.Severity == gossip.Error && e.Alerts != e.Log {
 			e.Alerts.Error(string(event.Kind), "detail", event.Detail)
 		}

@@ -27,9 +27,9 @@ const (
 
 // Network returns the genesis record and this node's provisional member record, which anyone may read. A joining node
 // gets the full record once it has been admitted.
-func (e *Enroller) Network() (pki.Genesis, *view.Contact, error) {
+func (e *Enroller) Network() (pki.Genesis, *view.MemberRecord, error) {
 	genesis := e.Self.Member().Genesis
-	record, err := wire.SealContact(e.Self.Identity, genesis.Network(), e.Self.Contact().Provisional())
+	record, err := wire.SignMemberRecord(e.Self.Identity, genesis.Network(), e.Self.MemberRecord().Provisional())
 	return genesis, record, err
 }
 
@@ -98,15 +98,15 @@ func (e *Enroller) refused(reg wire.Registration, proven bool, err error) {
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 		proven = proven || refusal.Proven
 	}
-	e.Events.Emit(gossip.Notice{
-		Kind: gossip.KindRefused, Severity: gossip.Warning, Peer: reg.Contact.ID, Name: reg.Contact.Name, Unproven: !proven,
+	e.Events.Emit(gossip.Event{
+		Kind: gossip.KindRefused, Severity: gossip.Warning, Peer: reg.MemberRecord.ID, Name: reg.MemberRecord.Name, Unproven: !proven,
 		Detail: fmt.Sprintf("token %s: %v", reg.Claim.Binding.Token, err),
 	})
 }
 
 // nominator finds the member that issued a token, in the view or at the token's addresses. Proven reports
 // whether the token matches a nomination that this node knows.
-func (e *Enroller) nominator(ctx context.Context, reg wire.Registration, observed string) (c *view.Contact, proven bool, err error) {
+func (e *Enroller) nominator(ctx context.Context, reg wire.Registration, observed string) (c *view.MemberRecord, proven bool, err error) {
 	var known bool
 	if err := e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
 		nomination, ok := m.Nomination(reg.Claim.Binding.Token)
@@ -124,7 +124,7 @@ func (e *Enroller) nominator(ctx context.Context, reg wire.Registration, observe
 
 // peek finds a nominator that is not in the view. An unauthenticated client chose the addresses, so
 // they are checked first, and nothing but a hello is sent to them.
-func (e *Enroller) peek(ctx context.Context, reg wire.Registration, observed string) (*view.Contact, error) {
+func (e *Enroller) peek(ctx context.Context, reg wire.Registration, observed string) (*view.MemberRecord, error) {
 	ctx, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
 	network := e.Self.Member().Genesis.Network().Pin()
@@ -140,24 +140,24 @@ func (e *Enroller) peek(ctx context.Context, reg wire.Registration, observed str
 }
 
 // peekAt returns the member record of the node at a registration address that a joining node has named.
-func (e *Enroller) peekAt(ctx context.Context, address, observed string, network pki.Pin) (*view.Contact, error) {
+func (e *Enroller) peekAt(ctx context.Context, address, observed string, network pki.Pin) (*view.MemberRecord, error) {
 	ctx, cancel := context.WithTimeout(ctx, peekDialTimeout)
 	defer cancel()
-	conn, leaf, err := transport.DialRegistration(ctx, e.Dialer.DialFor(observed), address, network)
+	conn, cert, err := transport.DialRegistration(ctx, e.Dialer.DialFor(observed), address, network)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	welcome, err := transport.Peek(ctx, conn, leaf, network)
+	welcome, err := transport.Peek(ctx, conn, cert, network)
 	if err != nil {
 		return nil, err
 	}
-	return welcome.Contact, nil
+	return welcome.MemberRecord, nil
 }
 
 // askNominator passes a registration on to the token's nominator, and returns the chain that admits the joining
 // node. If the call fails and the nominator has been evicted, the error is a refusal.
-func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nominator *view.Contact, proven bool) (pki.Chain, error) {
+func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nominator *view.MemberRecord, proven bool) (pki.Chain, error) {
 	ctx, cancel := context.WithTimeout(ctx, nominatorTimeout)
 	defer cancel()
 	m := e.Self.Member()
@@ -169,7 +169,7 @@ func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nomi
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 		return pki.Chain{}, refusal
 	}
-	if _, evicted := e.Self.Trust().Rulings.Judge(nominator.Chain); err != nil && evicted != nil {
+	if _, evicted := e.Self.Trust().Revocations.Judge(nominator.Chain); err != nil && evicted != nil {
 		return pki.Chain{}, &pki.Refusal{Reason: "the token's issuer is no longer a member: " + evicted.Error(), Proven: proven}
 	}
 	if err != nil {
@@ -179,21 +179,21 @@ func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nomi
 }
 
 // Peers returns the members to introduce to a joining node.
-func (e *Enroller) Peers(ctx context.Context, joiner pki.ID) (out []*view.Contact) {
+func (e *Enroller) Peers(ctx context.Context, joiner pki.ID) (out []*view.MemberRecord) {
 	_ = e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { out = m.Introduction(joiner) })
 	return out
 }
 
 // DialBack connects to a new server-mode member, verifies its identity and exchanges the first data.
 // A client-mode member has no port, and connects by itself.
-func (e *Enroller) DialBack(ctx context.Context, contact *view.Contact, observed string) error {
-	if contact.Mode == pki.Client {
+func (e *Enroller) DialBack(ctx context.Context, record *view.MemberRecord, observed string) error {
+	if record.Mode == pki.Client {
 		return nil
 	}
-	err := e.dialBack(ctx, contact, observed)
+	err := e.dialBack(ctx, record, observed)
 	if err != nil {
-		e.Events.Emit(gossip.Notice{
-			Kind: gossip.KindUnreached, Severity: gossip.Warning, Peer: contact.ID, Name: contact.Name,
+		e.Events.Emit(gossip.Event{
+			Kind: gossip.KindUnreached, Severity: gossip.Warning, Peer: record.ID, Name: record.Name,
 			Detail: fmt.Sprintf("joined through this node but is not reachable: %v", err),
 		})
 	}
@@ -201,14 +201,14 @@ func (e *Enroller) DialBack(ctx context.Context, contact *view.Contact, observed
 }
 
 // dialBack implements DialBack. It dials only those addresses that a node at observed may name.
-func (e *Enroller) dialBack(ctx context.Context, contact *view.Contact, observed string) error {
-	addresses := slices.DeleteFunc(slices.Clone(contact.Addresses), func(a string) bool { return e.Dialer.CheckAddress(a, observed) != nil })
+func (e *Enroller) dialBack(ctx context.Context, record *view.MemberRecord, observed string) error {
+	addresses := slices.DeleteFunc(slices.Clone(record.Addresses), func(a string) bool { return e.Dialer.CheckAddress(a, observed) != nil })
 	if len(addresses) == 0 {
 		return fmt.Errorf("dial back: none of the advertised addresses %v can be dialed from the accepting node",
-			contact.Addresses)
+			record.Addresses)
 	}
 	m := e.Self.Member()
-	conn, err := m.Pool.Conn(contact.ID, addresses)
+	conn, err := m.Pool.Conn(record.ID, addresses)
 	if err != nil {
 		return fmt.Errorf("dial back: %w", err)
 	}
@@ -222,5 +222,5 @@ func (e *Enroller) dialBack(ctx context.Context, contact *view.Contact, observed
 	if err != nil {
 		return fmt.Errorf("dial back to %v: %w", addresses, err)
 	}
-	return e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { m.Meet(now, contact, resp.(gossip.JoinResponse)) })
+	return e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { m.Meet(now, record, resp.(gossip.JoinResponse)) })
 }

@@ -95,11 +95,11 @@ func founding(
 		if err != nil {
 			return store.Founding{}, err
 		}
-		signed, err := nomination.Seal(identity)
+		signed, err := nomination.Sign(identity)
 		if err != nil {
 			return store.Founding{}, err
 		}
-		f.Save.Nominations = append(f.Save.Nominations, records.SignedNomination{Nomination: nomination, Sealed: signed})
+		f.Save.Nominations = append(f.Save.Nominations, records.SignedNomination{Nomination: nomination, Envelope: signed})
 		*texts[mode] = token.Reveal()
 	}
 	return f, nil

@@ -303,9 +303,9 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	defer cancel()
 
 	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
-	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
+	members := append([]*view.MemberRecord{out.Acceptor}, out.MemberRecords...)
 	// Try every path of every member.
-	_, err := transport.First(limited, members, func(ctx context.Context, c *view.Contact) (bool, error) {
+	_, err := transport.First(limited, members, func(ctx context.Context, c *view.MemberRecord) (bool, error) {
 		return transport.First(ctx, c.Paths(), func(ctx context.Context, path string) (bool, error) {
 			return true, transport.Found(ctx, pool, path, c.ID)
 		}, func(bool) {})
@@ -331,7 +331,7 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 }
 
 // exposeAdvice says how to make an acceptor's gossip port reachable. The text before it must mention that port.
-func exposeAdvice(acceptor *view.Contact) string {
+func exposeAdvice(acceptor *view.MemberRecord) string {
 	return "open or forward that port and set gossip.advertise on " + acceptor.Name + " to include its outside address"
 }
 
@@ -346,64 +346,64 @@ func (e *Enroller) register(
 	case token.Standing():
 		return e.joinSigned(ctx, token.Network, token.Admit, address, listeners)
 	}
-	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, token.Network)
+	conn, cert, err := e.Dialer.DialRegistration(ctx, address, token.Network)
 	if err != nil {
 		return transport.Outcome{}, err
 	}
 	defer func() { _ = conn.Close() }()
-	return transport.Register(ctx, conn, leaf, transport.Joining{
+	return transport.Register(ctx, conn, cert, transport.Joining{
 		Identity: e.Self.Identity, Token: token.Token,
-		Contact: func(genesis pki.Genesis) (*view.Contact, error) {
-			return e.joinerContact(genesis, token.Mode, listeners)
+		MemberRecord: func(genesis pki.Genesis) (*view.MemberRecord, error) {
+			return e.joinerMemberRecord(genesis, token.Mode, listeners)
 		},
-		Admitted: func(ctx context.Context, in transport.Admission) (*view.Contact, error) {
+		Admitted: func(ctx context.Context, in transport.Admission) (*view.MemberRecord, error) {
 			return e.admitted(ctx, in, listeners)
 		},
 	})
 }
 
-// joinerContact returns the signed member record with which a node registers. The record is provisional: it
+// joinerMemberRecord returns the signed member record with which a node registers. The record is provisional: it
 // expires after JoinTimeout, and has placeholders for the epoch, the incarnation and the heartbeat anchor.
-func (e *Enroller) joinerContact(genesis pki.Genesis, mode pki.Mode, listeners core.Listeners) (*view.Contact, error) {
+func (e *Enroller) joinerMemberRecord(genesis pki.Genesis, mode pki.Mode, listeners core.Listeners) (*view.MemberRecord, error) {
 	now, cfg := time.Now(), e.Settings()
-	c := view.Contact{
+	c := view.MemberRecord{
 		Name: cfg.Name, Mode: mode, Sequence: uint64(max(1, now.UnixMilli())), NotAfter: now.Add(JoinTimeout).Unix(),
-		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Services: cfg.Seeds,
+		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Seeds: cfg.Seeds,
 		Features: view.Features,
 	}
 	if listeners.Gossip != nil {
 		c.Addresses = e.Dialer.GossipAddresses(cfg, listeners.Gossip.Addr().String())
 	}
-	return wire.SealContact(e.Self.Identity, genesis.Network(), c)
+	return wire.SignMemberRecord(e.Self.Identity, genesis.Network(), c)
 }
 
 // admitted saves an admission and then starts the membership, even if the caller stops waiting.
 func (e *Enroller) admitted(
 	ctx context.Context, admission transport.Admission, listeners core.Listeners,
-) (contact *view.Contact, err error) {
+) (record *view.MemberRecord, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w: %w", errNotSaved, err)
 		}
 	}()
 	// Addresses first: after a crash, a member without any could not find its network.
-	if err := e.Dir.Save(gossip.Save{Reserve: addressesOf(time.Now(), admission), ReserveChanged: true}); err != nil {
+	if err := e.Dir.Save(gossip.Save{AddressCache: addressesOf(time.Now(), admission), AddressCacheChanged: true}); err != nil {
 		return nil, err
 	}
 	if err := e.Dir.SaveMembership(admission.Genesis, admission.Chain); err != nil {
 		return nil, err
 	}
 	err = e.BecomeMember(ctx, admission.Genesis, admission.Chain, listeners, func(now time.Time, machine *gossip.Machine) {
-		machine.Introduce(now, admission.Acceptor.ID, append(admission.Contacts, admission.Acceptor))
-		contact = machine.Contact()
+		machine.Introduce(now, admission.Acceptor.ID, append(admission.MemberRecords, admission.Acceptor))
+		record = machine.MemberRecord()
 	})
-	return contact, err
+	return record, err
 }
 
 // addressesOf returns a new member's first address cache: its acceptor and the members that the
 // acceptor introduced.
 func addressesOf(now time.Time, admission transport.Admission) (cache []gossip.Address) {
-	for _, c := range append(admission.Contacts, admission.Acceptor) {
+	for _, c := range append(admission.MemberRecords, admission.Acceptor) {
 		known := slices.ContainsFunc(cache, func(a gossip.Address) bool { return a.ID == c.ID })
 		if len(c.Addresses) > 0 && !known {
 			cache = append(cache, gossip.Address{Located: c.Located(), Heard: now.Unix()})

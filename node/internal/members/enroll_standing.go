@@ -38,7 +38,7 @@ func ParseToken(text string) (pki.Token, error) { return pki.ParseToken(strings.
 func (e *Enroller) joinSigned(
 	ctx context.Context, network pki.Pin, sign signer, address string, listeners core.Listeners,
 ) (out transport.Outcome, err error) {
-	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, network)
+	conn, cert, err := e.Dialer.DialRegistration(ctx, address, network)
 	if err != nil {
 		return out, err
 	}
@@ -46,7 +46,7 @@ func (e *Enroller) joinSigned(
 
 	peekCtx, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
-	welcome, err := transport.Peek(peekCtx, conn, leaf, cmp.Or(network, leaf.Network.Pin()))
+	welcome, err := transport.Peek(peekCtx, conn, cert, cmp.Or(network, cert.Network.Pin()))
 	if err != nil {
 		return out, err
 	}
@@ -60,7 +60,7 @@ func (e *Enroller) joinSigned(
 		return out, err
 	}
 
-	out.Admission = transport.Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: wire.Admitted{Chain: chain}}
+	out.Admission = transport.Admission{Genesis: welcome.Genesis, Acceptor: welcome.MemberRecord, Admitted: wire.Admitted{Chain: chain}}
 	_, err = e.admitted(ctx, out.Admission, listeners)
 	return out, err
 }
@@ -68,7 +68,7 @@ func (e *Enroller) joinSigned(
 // tryChain makes one call to a member, with a certificate for a chain that the node has not saved.
 func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki.Chain, now time.Time) error {
 	epoch := uint64(max(1, now.Unix())) // above any epoch that this identity has revoked
-	leaf, err := pki.MintLeaf(e.Random, e.Self.Identity, welcome.Genesis.Network(), chain, epoch, now, time.Hour)
+	cert, err := pki.MintCertificate(e.Random, e.Self.Identity, welcome.Genesis.Network(), chain, epoch, now, time.Hour)
 	if err != nil {
 		return err
 	}
@@ -76,14 +76,14 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 	registry := transport.NewRegistry()
 	defer registry.CloseAll()
 
-	source := trial{leaf: leaf, trust: &pki.Trust{Genesis: welcome.Genesis}}
+	source := trial{certificate: cert, trust: &pki.Trust{Genesis: welcome.Genesis}}
 	pool := transport.PoolConfig{Source: source, Registry: registry, Dial: e.Dialer.Dial}
-	conn, err := transport.First(ctx, welcome.Contact.Addresses, func(ctx context.Context, address string) (*grpc.ClientConn, error) {
+	conn, err := transport.First(ctx, welcome.MemberRecord.Addresses, func(ctx context.Context, address string) (*grpc.ClientConn, error) {
 		conn, _, err := transport.Visit(ctx, pool, address)
 		return conn, err
 	}, func(c *grpc.ClientConn) { _ = c.Close() })
 	if err != nil {
-		return fmt.Errorf("%w (joining this way also needs the gossip port: %s)", err, exposeAdvice(welcome.Contact))
+		return fmt.Errorf("%w (joining this way also needs the gossip port: %s)", err, exposeAdvice(welcome.MemberRecord))
 	}
 	defer func() { _ = conn.Close() }()
 
@@ -101,12 +101,12 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 
 // A trial is the [transport.Source] of tryChain's call.
 type trial struct {
-	leaf  *pki.Leaf
-	trust *pki.Trust
+	certificate *pki.Certificate
+	trust       *pki.Trust
 }
 
-func (t trial) Leaf() *pki.Leaf   { return t.leaf }
-func (t trial) Trust() *pki.Trust { return t.trust }
+func (t trial) Certificate() *pki.Certificate { return t.certificate }
+func (t trial) Trust() *pki.Trust             { return t.trust }
 
 // UseToken joins with the text of a token. If the node is a member already, it switches to the token
 // if that is a different standing token, and otherwise logs why it does not.
@@ -253,7 +253,7 @@ func (e *Enroller) watchMembership(now time.Time, machine *gossip.Machine) {
 		defer e.standing.busy.Store(false)
 		remedy := e.renewNow()
 		if warn && e.Self.Member().Chain().Hash() == current.Hash() { // the membership was not renewed
-			e.Events.Emit(gossip.Notice{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
+			e.Events.Emit(gossip.Event{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
 				"this node's membership expires at %s; %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), remedy)})
 		}
 	})

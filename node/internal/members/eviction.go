@@ -55,8 +55,8 @@ func NewEvictor(cfg EvictorConfig) *Evictor {
 }
 
 // RuleAndLog is like Rule for a caller that has no way to receive warnings. It logs them.
-func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (core.RevocationResult, error) {
-	out, err := e.Rule(ctx, core.RevocationRequest{RuleRequest: req})
+func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RevocationRequest) (core.RevocationResult, error) {
+	out, err := e.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: req})
 	if errors.Is(err, gossip.ErrNotAbove) {
 		return out, core.Also(err, core.ErrRefused)
 	}
@@ -66,10 +66,10 @@ func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (core.
 	return out, err
 }
 
-// Rule plans an eviction or reinstatement and, unless req is a dry run, carries it out. The
+// ApplyRevocation plans an eviction or reinstatement and, unless req is a dry run, carries it out. The
 // revocation records are on disk before any peer hears of them. An eviction that no other server confirms
-// stays in force, but Rule returns ErrUnreachable.
-func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out core.RevocationResult, err error) {
+// stays in force, but ApplyRevocation returns ErrUnreachable.
+func (e *Evictor) ApplyRevocation(ctx context.Context, req core.RevocationRequest) (out core.RevocationResult, err error) {
 	if err := text.CheckPortable(req.Reason); err != nil {
 		return out, core.Also(fmt.Errorf("change membership: reason %w", err), core.ErrInvalid)
 	}
@@ -84,8 +84,8 @@ func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out cor
 	var leadGrants []access.Grant // signed ahead of the eviction
 	var lateGrants []pki.Envelope // the grants that fit only after the eviction
 	// A request either needs a plan, or carries the records that the founder key has signed.
-	if len(req.Sealed) == 0 {
-		if found, err = e.gather(ctx, req.RuleRequest); err == nil {
+	if len(req.Signed) == 0 {
+		if found, err = e.gather(ctx, req.RevocationRequest); err == nil {
 			unheard, err = e.fetchRemovals(ctx, req, found)
 		}
 	} else if len(req.SignedGrants) > 0 {
@@ -102,12 +102,12 @@ func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out cor
 
 	var applied removal
 	rule := func(now time.Time, machine *gossip.Machine) (err error) {
-		if len(req.Sealed) > 0 {
+		if len(req.Signed) > 0 {
 			applied, err = e.applySigned(now, machine, req, lateGrants)
 			return err
 		}
 
-		if out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records); err != nil {
+		if out.Plan, err = machine.Plan(now, req.RevocationRequest, found.Records); err != nil {
 			return err
 		}
 		network := access.New(machine.Facts(now, found.Records))
@@ -117,7 +117,7 @@ func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out cor
 		if req.KeepOthers && !req.Force && found.Gap != "" {
 			return errCannotKeep(found.Gap)
 		}
-		forced, err := checkUnheard(req.RuleRequest, out.Plan, unheard)
+		forced, err := checkUnheard(req.RevocationRequest, out.Plan, unheard)
 		out.Warnings = append(out.Warnings, forced...)
 		if err != nil || req.DryRun {
 			return err
@@ -125,9 +125,9 @@ func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out cor
 
 		if !req.Founder {
 			grants := access.Plan{Grants: slices.Concat(leadGrants, out.Grants)}.Unsigned()
-			applied = e.removalOf(network, req.RuleRequest, out.Rulings, grants)
+			applied = e.removalOf(network, req.RevocationRequest, out.Revocations, grants)
 		}
-		return e.carryOut(now, machine, req, out.Plan, withinScope(found.Records, network.Scope(req.RuleRequest)))
+		return e.carryOut(now, machine, req, out.Plan, withinScope(found.Records, network.Scope(req.RevocationRequest)))
 	}
 
 	err = e.runOnLoop(ctx, req, rule)
@@ -142,7 +142,7 @@ func (e *Evictor) Rule(ctx context.Context, req core.RevocationRequest) (out cor
 
 // runOnLoop runs a request's rule on the event loop. Unless the request changes nothing, it waits until the changes are on disk.
 func (e *Evictor) runOnLoop(ctx context.Context, req core.RevocationRequest, rule func(time.Time, *gossip.Machine) error) error {
-	if req.DryRun && len(req.Sealed) == 0 {
+	if req.DryRun && len(req.Signed) == 0 {
 		return core.Try(ctx, e.Self.DoWithOrder, rule)
 	}
 	return e.Loop.Durably(ctx, e.Self.DoWithOrder, rule)
@@ -166,15 +166,15 @@ func (e *Evictor) carryOut(
 	}
 
 	var signed []pki.Envelope
-	for _, r := range plan.Rulings {
-		record, err := r.Seal(e.Self.Identity, e.Self.Member().Genesis.Network())
+	for _, r := range plan.Revocations {
+		record, err := r.Sign(e.Self.Identity, e.Self.Member().Genesis.Network())
 		if err != nil {
 			return err
 		}
 		signed = append(signed, record)
 	}
 
-	if err := machine.Rule(now, signed...); err != nil {
+	if err := machine.ApplyRevocation(now, signed...); err != nil {
 		return err
 	}
 	return machine.SignGrants(now, lateGrants...)
@@ -183,7 +183,7 @@ func (e *Evictor) carryOut(
 // applySigned applies the revocation records that the founder key has signed, and then lateGrants. It refuses an
 // eviction that would give someone access, which can happen if the client signed only some of the planned records.
 func (e *Evictor) applySigned(now time.Time, machine *gossip.Machine, req core.RevocationRequest, lateGrants []pki.Envelope) (removal, error) {
-	signed, records, err := parseRulings(req.Sealed)
+	signed, records, err := parseRevocations(req.Signed)
 	if err != nil {
 		return removal{}, err
 	}
@@ -192,7 +192,7 @@ func (e *Evictor) applySigned(now time.Time, machine *gossip.Machine, req core.R
 	// The last record is about the target. If it announces a standing token, the tables need capacity for that token.
 	target := records[len(records)-1]
 	if target.Mode != 0 && !target.Out {
-		if err := network.CheckNewToken(target.Sealer, false, true); err != nil {
+		if err := network.CheckNewToken(target.Signer, false, true); err != nil {
 			return removal{}, err
 		}
 	}
@@ -204,28 +204,28 @@ func (e *Evictor) applySigned(now time.Time, machine *gossip.Machine, req core.R
 
 	// An eviction that keeps members must not void grants that its signer has not replaced.
 	_, grants, _ := parseGrants(req.SignedGrants) // applyGrants has checked them
-	network.Granted = network.Granted.With(machine.Trust().Rulings, grants...)
+	network.Granted = network.Granted.With(machine.Trust().Revocations, grants...)
 	if err := network.CheckCarried(signed[0].Key, records); err != nil && !req.Vouch && len(target.Kept) > 0 {
 		return removal{}, err
 	}
 
-	if err := machine.Rule(now, signed...); err != nil {
+	if err := machine.ApplyRevocation(now, signed...); err != nil {
 		return removal{}, fmt.Errorf("apply revocation record: %w: %w", core.ErrInvalid, err)
 	}
-	return e.removalOf(network, req.RuleRequest, records, grants), machine.Grant(now, lateGrants...)
+	return e.removalOf(network, req.RevocationRequest, records, grants), machine.Grant(now, lateGrants...)
 }
 
-// parseRulings decodes signed revocation records without verifying them.
-func parseRulings(encoded [][]byte) (signed []pki.Envelope, records []pki.Ruling, err error) {
-	signed, records = make([]pki.Envelope, len(encoded)), make([]pki.Ruling, len(encoded))
+// parseRevocations decodes signed revocation records without verifying them.
+func parseRevocations(encoded [][]byte) (signed []pki.Envelope, records []pki.Revocation, err error) {
+	signed, records = make([]pki.Envelope, len(encoded)), make([]pki.Revocation, len(encoded))
 	for i, b := range encoded {
 		if signed[i], err = pki.ParseEnvelope(b); err == nil {
-			records[i], err = pki.ParseRuling(signed[i].Payload)
+			records[i], err = pki.ParseRevocation(signed[i].Payload)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("apply revocation record: %w: %w", core.ErrInvalid, err)
 		}
-		records[i].Sealer = signed[i].Key
+		records[i].Signer = signed[i].Key
 	}
 	return signed, records, nil
 }
@@ -254,10 +254,10 @@ func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error)
 // revokeStanding stops a standing token from admitting nodes, and keeps its members. Such a token has no
 // nomination, so the result is built from the revocation record and has no token key.
 func (e *Evictor) revokeStanding(ctx context.Context, id string) (pki.Nomination, error) {
-	out, err := e.RuleAndLog(ctx, gossip.RuleRequest{Token: id, KeepOthers: true, Standing: true})
+	out, err := e.RuleAndLog(ctx, gossip.RevocationRequest{Token: id, KeepOthers: true, Standing: true})
 	if err != nil {
 		return pki.Nomination{}, err
 	}
-	r := out.Rulings[len(out.Rulings)-1]
-	return pki.Nomination{Nominator: r.Sealer, Mode: r.Mode, NotAfter: r.Joins, Label: r.Name, RevokedAt: time.Now().Unix()}, nil
+	r := out.Revocations[len(out.Revocations)-1]
+	return pki.Nomination{Nominator: r.Signer, Mode: r.Mode, NotAfter: r.Joins, Label: r.Name, RevokedAt: time.Now().Unix()}, nil
 }

@@ -146,7 +146,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 
 // gather collects the admissions of the whole network, which show who may miss an eviction. If that list is
 // incomplete, it also asks for just the admissions that the request can affect.
-func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
+func (e *Evictor) gather(ctx context.Context, req gossip.RevocationRequest) (found lookup.Admissions, err error) {
 	if req.KeepOthers || req.Vouch { // an eviction that this node has missed decides who has access afterward
 		e.AwaitEvictions(ctx)
 	}

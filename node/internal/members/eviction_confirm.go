@@ -25,21 +25,21 @@ const (
 
 // A removal holds the records with which one request takes access away. The zero value needs no confirmation.
 type removal struct {
-	rulings []pki.Ruling
-	grants  []pki.Grant
+	revocations []pki.Revocation
+	grants      []pki.Grant
 }
 
 // removalOf returns the removal that consists of a request's records, of which the last revocation record is
 // about the target. The result is zero if no other server needs to hold them.
-func (e *Evictor) removalOf(network *access.Network, req access.Request, rulings []pki.Ruling, grants []pki.Grant) removal {
-	if req.Vouch || len(rulings) == 0 {
+func (e *Evictor) removalOf(network *access.Network, req access.Request, revocations []pki.Revocation, grants []pki.Grant) removal {
+	if req.Vouch || len(revocations) == 0 {
 		return removal{}
 	}
-	target := rulings[len(rulings)-1]
+	target := revocations[len(revocations)-1]
 	if !target.Out || network.ConcernsOnlyIssuer(target, e.Self.Identity.Key()) {
 		return removal{}
 	}
-	return removal{rulings: rulings, grants: grants}
+	return removal{revocations: revocations, grants: grants}
 }
 
 // removalOfRoles is like removalOf for the grants of a change of roles. Network must not have them yet.
@@ -53,7 +53,7 @@ func removalOfRoles(network *access.Network, grants []pki.Grant) removal {
 // confirm waits until another server has saved a removal that this node has applied, because the only copy would be lost
 // with this node. It returns nil at once if no other server remains, and ErrUnreachable if none confirms in time.
 func (e *Evictor) confirm(ctx context.Context, r removal, found lookup.Admissions) error {
-	if len(r.rulings)+len(r.grants) == 0 {
+	if len(r.revocations)+len(r.grants) == 0 {
 		return nil
 	}
 	servers, err := e.otherServers(ctx, found)
@@ -122,7 +122,7 @@ func (e *Evictor) awaitConfirmation(ctx context.Context, s server, r removal) bo
 	for {
 		// The records are read each time, because a concurrent request may replace them.
 		var stored gossip.Records
-		if e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { stored = m.Stored(r.rulings, r.grants) }) != nil {
+		if e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { stored = m.Stored(r.revocations, r.grants) }) != nil {
 			return false
 		}
 
@@ -141,7 +141,7 @@ func (e *Evictor) awaitConfirmation(ctx context.Context, s server, r removal) bo
 
 // evictsSelf reports whether a removal takes this node's own membership.
 func (e *Evictor) evictsSelf(r removal) bool {
-	_, err := pki.NewRulings(r.rulings).Judge(e.Self.Member().Chain())
+	_, err := pki.NewRevocations(r.revocations).Judge(e.Self.Member().Chain())
 	return err != nil
 }
 

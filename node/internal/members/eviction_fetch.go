@@ -114,11 +114,11 @@ func (e *Evictor) fetchFrom(ctx context.Context, s server) error {
 	}
 
 	// Only the machine can apply them, because it keeps the records of a retirement together. It calls only its view.
-	contact, contactErr := e.contactOf(s)
+	record, memberRecordErr := e.memberRecordOf(s)
 	var since time.Time
 	err = e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
-		if contactErr == nil && !m.Whole(now) {
-			m.Pin(now, contact)
+		if memberRecordErr == nil && !m.Whole(now) {
+			m.Pin(now, record)
 		}
 		m.FetchRemovals(now, s.ID)
 		since = now
@@ -153,7 +153,7 @@ func (e *Evictor) holdsMore(ctx context.Context, s server) (bool, error) {
 func checkUnheard(req access.Request, plan access.Plan, unheard []server) (warnings []string, err error) {
 	// The record may keep a standing token or an unknown member, which the plan does not list. If it keeps nothing, all
 	// that the target could remove is evicted with it.
-	if len(unheard) == 0 || len(plan.Rulings[len(plan.Rulings)-1].Kept) == 0 {
+	if len(unheard) == 0 || len(plan.Revocations[len(plan.Revocations)-1].Kept) == 0 {
 		return nil, nil
 	}
 

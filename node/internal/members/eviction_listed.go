@@ -62,7 +62,7 @@ func (e *Evictor) WatchListed() {
 // in checked. It updates checked for each lookup that all members answered, and reports whether all were complete.
 func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (complete bool) {
 	listed := e.Listed()
-	if len(listed) == 0 || e.Self.Trust().Rulings.IsEmpty() {
+	if len(listed) == 0 || e.Self.Trust().Revocations.IsEmpty() {
 		return true
 	}
 
@@ -110,7 +110,7 @@ func doubts(now time.Time, m *gossip.Machine, listed []pki.ID) map[pki.ID]int64 
 	var newest int64
 	evictedAt := map[pki.ID]int64{}
 	for _, s := range facts.Existing {
-		if at := allow.SignedAt(s.Ruling); s.Out {
+		if at := allow.SignedAt(s.Revocation); s.Out {
 			oldest = min(oldest, at)
 			newest = max(newest, at)
 			evictedAt[s.Node] = max(evictedAt[s.Node], at)

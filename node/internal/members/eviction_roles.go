@@ -40,7 +40,7 @@ func (e *Evictor) SetRoles(ctx context.Context, req core.RolesRequest) (out core
 		return out, e.confirm(ctx, applied, lookup.Admissions{})
 	}
 
-	found, err := e.gather(ctx, gossip.RuleRequest{Peer: req.Peer, Token: req.Token})
+	found, err := e.gather(ctx, gossip.RevocationRequest{Peer: req.Peer, Token: req.Token})
 	if err != nil {
 		return out, err
 	}
@@ -142,14 +142,14 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) (removal, e
 func (e *Evictor) leadWithGrants(
 	ctx context.Context, req core.RevocationRequest, found lookup.Admissions, unheard []server,
 ) (grants []access.Grant, err error) {
-	signsHere := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
+	signsHere := len(req.Signed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
 	if signsHere && e.Self.HasGrants() {
 		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
-			plan, err := machine.Plan(now, req.RuleRequest, found.Records)
+			plan, err := machine.Plan(now, req.RevocationRequest, found.Records)
 			if err != nil {
 				return err
 			}
-			if _, err := checkUnheard(req.RuleRequest, plan, unheard); err != nil {
+			if _, err := checkUnheard(req.RevocationRequest, plan, unheard); err != nil {
 				return err
 			}
 			grants = plan.Grants

@@ -105,11 +105,11 @@ func (e *Evictor) withoutForgotten(ctx context.Context, servers []server) []serv
 func (e *Evictor) ask(ctx context.Context, s server, req gossip.Message) (gossip.Message, error) {
 	paths := s.paths
 	if len(paths) == 0 {
-		contact, err := e.contactOf(s)
+		record, err := e.memberRecordOf(s)
 		if err != nil {
 			return nil, err
 		}
-		paths = contact.Paths()
+		paths = record.Paths()
 	}
 	return e.Self.Call(ctx, gossip.Send{To: s.ID, Addresses: paths, Request: req})
 }
@@ -123,9 +123,9 @@ func (e *Evictor) pull(ctx context.Context, s server, req gossip.PullRequest) (g
 	return resp.(gossip.PullResponse).Records, nil // package wire has matched the response to the request
 }
 
-// contactOf validates and returns a server's member record.
-func (e *Evictor) contactOf(s server) (*view.Contact, error) {
-	return e.Self.Member().Gate.Contact(time.Now(), wire.Envelope(s.record))
+// memberRecordOf validates and returns a server's member record.
+func (e *Evictor) memberRecordOf(s server) (*view.MemberRecord, error) {
+	return e.Self.Member().Gate.MemberRecord(time.Now(), wire.Envelope(s.record))
 }
 
 // nameServers returns a comma-separated, shortened list of the servers' names.

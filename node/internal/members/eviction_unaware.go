@@ -57,16 +57,16 @@ func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []
 
 // warnOfOldPeers returns a warning that names the members that run a release before 0.8, apart from those that the plan
 // evicts. It returns nil if there are none, or if the plan changes nothing.
-func warnOfOldPeers(oldPeers []*view.Contact, plan access.Plan) []string {
-	remaining := lists.Filter(oldPeers, func(c *view.Contact) bool {
+func warnOfOldPeers(oldPeers []*view.MemberRecord, plan access.Plan) []string {
+	remaining := lists.Filter(oldPeers, func(c *view.MemberRecord) bool {
 		return !slices.ContainsFunc(plan.Members, func(m access.Member) bool { return m.ID == c.ID && m.Action == access.Evict })
 	})
-	unchanged := len(plan.Rulings) == 0 && len(plan.Grants) == 0
+	unchanged := len(plan.Revocations) == 0 && len(plan.Grants) == 0
 	if len(remaining) == 0 || unchanged {
 		return nil
 	}
 
-	names := lists.Map(remaining, func(c *view.Contact) string { return c.Name })
+	names := lists.Map(remaining, func(c *view.MemberRecord) string { return c.Name })
 	slices.Sort(names)
 	return []string{"these members run a release of g2g before 0.8, and may not enforce the change: " +
 		lists.JoinFirst(names, maxUnaware) + "; upgrade each to 0.8 first, or evict it too"}

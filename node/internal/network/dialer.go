@@ -126,7 +126,7 @@ func (d *Dialer) route(ctx context.Context, address string) ([]string, transport
 // the proxy to control where traffic goes.
 func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, err error) {
 	proxyURL, err := outbound.Select(d.Settings().Outbound.Proxy, address)
-	own := d.Self.Contact()
+	own := d.Self.MemberRecord()
 	isSelf := own != nil && slices.Contains(own.Addresses, address)
 	if proxyURL == nil || proxyURL.Host == address || isSelf {
 		return d.connect, false, err
@@ -275,18 +275,18 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 
 // DialRegistration connects to the registration port at an address. The DNS lookup has its own
 // timeout.
-func (d *Dialer) DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
+func (d *Dialer) DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.CertificateClaims, error) {
 	addresses, connect, err := d.route(ctx, address)
 	if err != nil {
-		return nil, pki.LeafClaims{}, fmt.Errorf("%w: %w", transport.ErrUnreachable, err)
+		return nil, pki.CertificateClaims{}, fmt.Errorf("%w: %w", transport.ErrUnreachable, err)
 	}
 	type acceptor struct {
-		conn *grpc.ClientConn
-		leaf pki.LeafClaims
+		conn        *grpc.ClientConn
+		certificate pki.CertificateClaims
 	}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (acceptor, error) {
-		conn, leaf, err := transport.DialRegistration(ctx, connect, address, network)
-		return acceptor{conn, leaf}, err
+		conn, cert, err := transport.DialRegistration(ctx, connect, address, network)
+		return acceptor{conn, cert}, err
 	}, func(a acceptor) { _ = a.conn.Close() })
-	return found.conn, found.leaf, err
+	return found.conn, found.certificate, err
 }

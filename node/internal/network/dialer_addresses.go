@@ -134,7 +134,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 		d.Log.Error("failed to advertise new addresses", "error", err)
 		return
 	}
-	d.Events.Emit(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info,
+	d.Events.Emit(gossip.Event{Kind: gossip.KindAddress, Severity: gossip.Info,
 		Detail: "advertised addresses changed to " + strings.Join(addresses, ", ")})
 }
 

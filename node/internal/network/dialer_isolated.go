@@ -98,7 +98,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if !machine.Isolated() {
 		if state.reported != "" {
 			d.warning.Store(nil)
-			d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
+			d.Events.Emit(gossip.Event{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
 		}
 		*state = isolation{}
 		return
@@ -128,14 +128,14 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if text := advice[state.remedy]; text != state.reported {
 		state.reported = text
 		d.warning.Store(new(*state))
-		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
+		d.Events.Emit(gossip.Event{Kind: gossip.KindIsolated, Severity: gossip.Warning,
 			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", state.why, text)})
 	}
 	state.why = ""
 }
 
 // Describe adds to a snapshot why the node reaches no peer, once it has warned of that. It is safe for concurrent use.
-func (d *Dialer) Describe(p *core.Picture) {
+func (d *Dialer) Describe(p *core.Snapshot) {
 	if warning := d.warning.Load(); warning != nil {
 		p.IsolationError = warning.why
 		p.IsolationAdvice = warning.reported

@@ -18,7 +18,7 @@ func TestRemedies(t *testing.T) {
 	for err, want := range map[error]remedy{
 		grpcx.RefusalStatus(codes.PermissionDenied, "reworded", &pki.Eviction{}):                            remedyEvicted,
 		grpcx.RefusalStatus(codes.PermissionDenied, "reworded", &pki.Eviction{Ended: 1}):                    remedyExpired,
-		pki.LeafClaims{}.VerifyLife(time.Now()):                                                             remedyValidity,
+		pki.CertificateClaims{}.VerifyLife(time.Now()):                                                      remedyValidity,
 		status.Error(codes.Unavailable, "error reading server preface: remote error: tls: bad certificate"): remedyTLSAlert,
 		status.Errorf(codes.Unavailable, "read: %v", syscall.EHOSTUNREACH):                                  remedyNetwork,
 		status.Errorf(codes.Unavailable, "connectex: %v", syscall.Errno(10051)):                             remedyNetwork, // WSAENETUNREACH

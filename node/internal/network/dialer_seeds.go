@@ -17,23 +17,23 @@ import (
 )
 
 // Seeds returns the seed addresses of this node and its peers.
-func (d *Dialer) Seeds(ctx context.Context) (list []gossip.Service, err error) {
+func (d *Dialer) Seeds(ctx context.Context) (list []gossip.SeedAddress, err error) {
 	if _, err := d.Self.Require(); err != nil {
 		return nil, fmt.Errorf("list seed addresses: %w", err)
 	}
-	err = d.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { list = m.Services() })
+	err = d.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { list = m.SeedAddresses() })
 	return list, err
 }
 
 // AddSeed adds a seed address and saves it.
 func (d *Dialer) AddSeed(ctx context.Context, address string) error {
-	_, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.AddService(now, address) })
+	_, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.AddSeed(now, address) })
 	return err
 }
 
 // RemoveSeed removes a seed address that AddSeed added.
 func (d *Dialer) RemoveSeed(ctx context.Context, address string) error {
-	changed, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveService(now, address) })
+	changed, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveSeed(now, address) })
 	if err == nil && !changed {
 		return fmt.Errorf("remove seed address %q: %w: %w", address, core.ErrInvalid, core.ErrNoService)
 	}
@@ -69,8 +69,8 @@ func (d *Dialer) DialSeed(visit gossip.Visit) core.LoopFunc {
 		if why, rejected := transport.Rejected(err); rejected && !peer.IsZero() {
 			machine.Rejected(now, peer, why)
 		}
-		if transport.LeafRefused(err) {
-			machine.LeafRefused(now)
+		if transport.CertificateRefused(err) {
+			machine.CertificateRefused(now)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (d *Dialer) DialSeed(visit gossip.Visit) core.LoopFunc {
 // findAcceptor asks a registration port which member it belongs to. It returns the function that
 // introduces that member to the machine, or reports the failure.
 func (d *Dialer) findAcceptor(m *core.Member, v gossip.Visit) core.LoopFunc {
-	contact, err := d.acceptorAt(v.Address, v.Timeout, m.Genesis.Network().Pin())
+	record, err := d.acceptorAt(v.Address, v.Timeout, m.Genesis.Network().Pin())
 	if err != nil {
 		d.Log.Debug("failed to reach a registration address from the join token", "address", v.Address, "error", err)
 		return func(now time.Time, machine *gossip.Machine) { machine.VisitFailed(now, v.Address, err.Error()) }
@@ -86,43 +86,43 @@ func (d *Dialer) findAcceptor(m *core.Member, v gossip.Visit) core.LoopFunc {
 
 	// A provisional record does not replace an outdated one in the view, so ask the member for its full record. If that
 	// fails, the machine makes its own attempts, which also tell it why.
-	if contact.IsProvisional() && contact.ID != d.Self.ID() {
-		if resp, err := d.greetAcceptor(m, contact, v); err == nil {
-			return func(now time.Time, machine *gossip.Machine) { machine.Visited(now, v.Address, contact.ID, resp) }
+	if record.IsProvisional() && record.ID != d.Self.ID() {
+		if resp, err := d.greetAcceptor(m, record, v); err == nil {
+			return func(now time.Time, machine *gossip.Machine) { machine.Visited(now, v.Address, record.ID, resp) }
 		}
 	}
 	return func(now time.Time, machine *gossip.Machine) {
-		machine.Introduce(now, contact.ID, []*view.Contact{contact})
+		machine.Introduce(now, record.ID, []*view.MemberRecord{record})
 	}
 }
 
 // greetAcceptor introduces this node to a member at the addresses in its record. It bypasses the pool, whose connection may
 // still lead to the member's previous address.
-func (d *Dialer) greetAcceptor(m *core.Member, contact *view.Contact, v gossip.Visit) (gossip.JoinResponse, error) {
-	if err := d.Self.CheckMembership(contact.Chain); err != nil {
+func (d *Dialer) greetAcceptor(m *core.Member, record *view.MemberRecord, v gossip.Visit) (gossip.JoinResponse, error) {
+	if err := d.Self.CheckMembership(record.Chain); err != nil {
 		return gossip.JoinResponse{}, err
 	}
 	greet := func(_ context.Context, address string) (gossip.JoinResponse, error) {
 		peer, resp, err := d.greetSeed(m, gossip.Visit{Address: address, Request: v.Request, Timeout: v.Timeout})
-		if err == nil && peer != contact.ID {
+		if err == nil && peer != record.ID {
 			err = core.ErrUnreachable
 		}
 		return resp, err
 	}
-	return transport.First(context.Background(), contact.Addresses, greet, func(gossip.JoinResponse) {})
+	return transport.First(context.Background(), record.Addresses, greet, func(gossip.JoinResponse) {})
 }
 
 // acceptorAt returns the member record of the node whose registration port is at address.
-func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin) (*view.Contact, error) {
-	conn, leaf, err := d.DialRegistration(context.Background(), address, network)
+func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin) (*view.MemberRecord, error) {
+	conn, cert, err := d.DialRegistration(context.Background(), address, network)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	welcome, err := transport.Peek(ctx, conn, leaf, network)
-	return welcome.Contact, err
+	welcome, err := transport.Peek(ctx, conn, cert, network)
+	return welcome.MemberRecord, err
 }
 
 // greetSeed introduces this node to the member at a seed address, and returns that member's ID and response. If

@@ -65,7 +65,7 @@ type Relays struct {
 	RegisterPort uint16
 
 	// Owned by the event loop.
-	record   *view.Contact // the member record that the hub follows
+	record   *view.MemberRecord // the member record that the hub follows
 	links    map[pki.ID]*relayLink
 	peers    map[pki.ID]*relayedPeer
 	lookupAt time.Time
@@ -122,7 +122,7 @@ func RelaySettings(c config.Relay) gossip.RelaySettings {
 
 // apply carries out the effects that concern relays.
 func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
-	if c := machine.Contact(); c != r.record {
+	if c := machine.MemberRecord(); c != r.record {
 		r.record = c
 		r.configureHub()
 	}
@@ -142,7 +142,7 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 		}
 	}
 
-	for _, event := range effects.Notices {
+	for _, event := range effects.Events {
 		// Calls through a relay that hangs would otherwise wait for their keepalive.
 		if evicted := event.Kind == gossip.KindEvicted; evicted || event.Kind == gossip.KindDead {
 			if e := machine.Held(event.Peer); e != nil && e.State.Fallen() {
@@ -160,7 +160,7 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 	// Stop the links to relays that are no longer wanted, then update or start the others.
 	wanted := machine.WantedRelays()
 	for id, l := range r.links {
-		if !slices.ContainsFunc(wanted, func(c *view.Contact) bool { return c.ID == id }) {
+		if !slices.ContainsFunc(wanted, func(c *view.MemberRecord) bool { return c.ID == id }) {
 			l.stop()
 			delete(r.links, id)
 		}
@@ -175,7 +175,7 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 }
 
 // startLink connects to a relay in the background, and reports the outcome to the machine.
-func (r *Relays) startLink(m *core.Member, to *view.Contact) {
+func (r *Relays) startLink(m *core.Member, to *view.MemberRecord) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &relayLink{stop: stop}
 	post := func(f func(time.Time, *gossip.Machine)) {
@@ -187,7 +187,7 @@ func (r *Relays) startLink(m *core.Member, to *view.Contact) {
 	}
 
 	l.Config = transport.PoolConfig{Source: r.Self, Registry: m.Registry, Dial: r.Dial}
-	l.Port, l.Contact = r.Port, r.Self.Contact
+	l.Port, l.MemberRecord = r.Port, r.Self.MemberRecord
 	l.Restarts = r.restarts
 	l.Up = func(s gossip.RelayState) {
 		post(func(now time.Time, machine *gossip.Machine) { machine.RelayUp(now, to.ID, s) })
@@ -264,7 +264,7 @@ func (r *Relays) warnThrottled(now time.Time, machine *gossip.Machine, id pki.ID
 		limited := via.Throttled && !r.isOwn(via.Address) // a relay does not limit its own calls
 		if limited && slices.Contains(carriers, via.Address) && now.Sub(p.warnedAt) >= DirectEvery {
 			p.warnedAt = now
-			r.Events.Emit(gossip.Notice{
+			r.Events.Emit(gossip.Event{
 				Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: id, Name: machine.Held(id).Name,
 				Detail: gossip.ThrottledAdvice("calls to this peer", machine.RelayName(via.Address)),
 			})
@@ -288,7 +288,7 @@ func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
 }
 
 // Describe adds the node's work as a relay and its latest connection attempts to a snapshot.
-func (r *Relays) Describe(m *core.Member, p *core.Picture) {
+func (r *Relays) Describe(m *core.Member, p *core.Snapshot) {
 	stats := r.Hub.Stats()
 	p.Relaying = core.Relaying{
 		Paths: r.Direct.Counts(), Edges: stats.Edges, Connections: stats.Connections, Bytes: stats.Bytes, Rate: r.moved.Rate(p.Now),

@@ -19,7 +19,7 @@ type detourRetry struct {
 
 // isOwn reports whether a relay's address is this node's.
 func (r *Relays) isOwn(address string) bool {
-	return slices.Contains(r.Self.Contact().Addresses, address)
+	return slices.Contains(r.Self.MemberRecord().Addresses, address)
 }
 
 // leaveDetour moves new calls to this node's own link if it reaches one of its edges through another relay. That

@@ -28,7 +28,7 @@ var limitWarnings = [...]string{
 
 // configureHub makes the hub follow the settings, and the offer in the node's member record.
 func (r *Relays) configureHub() {
-	if c := r.Self.Contact(); c != nil {
+	if c := r.Self.MemberRecord(); c != nil {
 		r.Hub.Configure(c.OffersRelay, int64(r.Settings().Relay.Rate))
 	}
 }
@@ -37,7 +37,7 @@ func (r *Relays) configureHub() {
 func (r *Relays) Service() transport.Relaying {
 	return transport.Relaying{
 		Hub: &r.Hub, Source: r.Self, RegisterPort: r.RegisterPort,
-		Attached: func(c *view.Contact) {
+		Attached: func(c *view.MemberRecord) {
 			r.Loop.Post(func(now time.Time, m *gossip.Machine) { m.EdgeAttached(now, c) })
 		},
 		Detached: func(id pki.ID) {
@@ -48,7 +48,7 @@ func (r *Relays) Service() transport.Relaying {
 
 // reportLimit emits a warning that the hub has reached a limit for an edge, at most once per limitWarningEvery.
 func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
-	event := gossip.Notice{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge, Detail: limitWarnings[limit]}
+	event := gossip.Event{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge, Detail: limitWarnings[limit]}
 	r.warned[limit].Do(func() {
 		r.Loop.Offer(func(_ time.Time, m *gossip.Machine) {
 			if e := m.Held(edge); e != nil {
@@ -110,5 +110,5 @@ func (r *Relays) IsOnlyRelay(ctx context.Context) (only bool) {
 }
 
 func (r *Relays) hasOtherRelay(m *gossip.Machine, edge pki.ID) bool {
-	return slices.ContainsFunc(m.Relays(edge), func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) })
+	return slices.ContainsFunc(m.Relays(edge), func(via view.Relay) bool { return !slices.Contains(r.Self.MemberRecord().Addresses, via.Address) })
 }

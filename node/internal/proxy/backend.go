@@ -157,7 +157,7 @@ func (b *backend) abandon(matches func(remote net.Addr) bool) {
 
 // authority returns the :authority header of the calls to the backend.
 func (b *backend) authority() string {
-	if (config.Passage{Address: b.address}).Socket() != "" {
+	if (config.Rule{Address: b.address}).Socket() != "" {
 		return "localhost" // servers reject a path
 	}
 	return b.address

@@ -77,7 +77,7 @@ type wholeConnection struct {
 	forwards        *Forwards
 	routes          *Routes
 	provider        *grpc.Server
-	route           config.Passage
+	route           config.Rule
 }
 
 // openWhole connects a client to a backend through a forward and a route, and returns once the backend has the
@@ -87,11 +87,11 @@ func openWhole(t *testing.T) *wholeConnection {
 	backend, providerListener := listen(t), listen(t)
 	calls := inflight.NewTracker(inflight.Config{})
 	log := slog.New(slog.DiscardHandler)
-	w := &wholeConnection{route: config.Passage{Service: "a.B", Address: backend.Addr().String(), Balance: config.BalanceConnection, NoHealthCheck: true, Allow: config.Allow("*")}}
+	w := &wholeConnection{route: config.Rule{Service: "a.B", Address: backend.Addr().String(), Balance: config.BalanceConnection, NoHealthCheck: true, Allow: config.Allow("*")}}
 	w.routes = NewRoutes(RoutesConfig{Calls: calls, Log: log, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}})
-	w.routes.Apply([]config.Passage{w.route}, 0)
+	w.routes.Apply([]config.Rule{w.route}, 0)
 	t.Cleanup(w.routes.Close)
 	member := calls.Open(inflight.Member, func() {})
 	w.provider = grpc.NewServer(grpc.ForceServerCodecV2(Codec()), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
@@ -102,7 +102,7 @@ func openWhole(t *testing.T) *wholeConnection {
 
 	network := onePeer{&roundRobin{peers: []fakePeer{dialPeer(t, second, providerListener.Addr().String())}, flags: view.OfferConnections}}
 	w.forwards = NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), Log: log})
-	change, err := w.forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection, Allow: config.Allow("*")}})
+	change, err := w.forwards.Prepare([]config.Rule{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection, Allow: config.Allow("*")}})
 	testutil.NoError(t, err)
 	change.Commit(0)
 	t.Cleanup(w.forwards.Close)
@@ -205,7 +205,7 @@ func TestConnectionEndsWithGoAway(t *testing.T) {
 		}, "3 COMPRESSION_ERROR"},
 		"the caller loses access": {func(w *wholeConnection) {
 			w.route.Allow = config.Allow()
-			w.routes.Apply([]config.Passage{w.route}, 0)
+			w.routes.Apply([]config.Rule{w.route}, 0)
 		}, "3 NO_ERROR a.B: "},
 		"a drain runs out of time": {func(w *wholeConnection) {
 			w.routes.Drain()

@@ -92,7 +92,7 @@ type dialer struct {
 }
 
 type dialKey struct {
-	rule  config.Passage
+	rule  config.Rule
 	named bool // the caller has given an allow list
 	peer  pki.ID
 	from  pki.ID
@@ -110,7 +110,7 @@ type dialed struct {
 // the provider or, after an error, the cause if it is known. The tunnel is reset when ctx ends, and the
 // caller must close it. A deadline that is not zero says when the caller will cancel ctx if the tunnel is not open.
 func (f *Forwards) Dial(ctx context.Context, to Target, deadline time.Time) (*Tunnel, health.Check, error) {
-	name := config.Passage{Service: to.Service}.Name()
+	name := config.Rule{Service: to.Service}.Name()
 	if !to.Allow.IsSet() && !f.listOf(name).IsSet() {
 		return nil, health.Check{}, status.Errorf(codes.InvalidArgument, "%s: no allow list was given, and no forward has one", name)
 	}
@@ -194,7 +194,7 @@ func (f *Forwards) listOf(service string) (list config.AllowList) {
 // acquire returns the forward for a target, or nil if the node is stopping. After its last release, the
 // forward is closed unless keep is set, so that a failed connection does not delay the next attempt.
 func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
-	rule := config.Passage{Service: to.Service, Protocol: config.ProtocolTCP, Allow: to.Allow}
+	rule := config.Rule{Service: to.Service, Protocol: config.ProtocolTCP, Allow: to.Allow}
 	if !to.Allow.IsSet() {
 		rule.Allow = f.listOf(rule.Name())
 	}

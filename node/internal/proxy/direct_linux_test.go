@@ -73,13 +73,13 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 	}
 	// Each scenario and protocol gets two servers: one that is called directly, and one behind a route.
 	var trials []trial
-	var routes, forwards []config.Passage
+	var routes, forwards []config.Rule
 	for name, run := range scenarios {
 		for _, protocol := range []string{config.ProtocolTCP, "grpc"} {
 			service := fmt.Sprint("test.S", len(trials))
 			c := trial{name + " over " + protocol, run, newPair(t, service, protocol), newPair(t, service, protocol)}
 			c.viaG2G.start(0)
-			rule := config.Passage{Service: service, Address: c.viaG2G.address, Protocol: protocol, Allow: config.Allow("*")}
+			rule := config.Rule{Service: service, Address: c.viaG2G.address, Protocol: protocol, Allow: config.Allow("*")}
 			routes = append(routes, rule)
 			rule.Address = "127.0.0.1:0"
 			trials = append(trials, c)

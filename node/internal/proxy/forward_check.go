@@ -15,9 +15,9 @@ import (
 
 // Check tests the path of a forward from [Forwards.Status], and updates its remembered failure. For
 // any other rule, it tests the path that such a forward would have.
-func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Check {
+func (f *Forwards) Check(ctx context.Context, rule config.Rule) []health.Check {
 	for _, e := range *f.entries.Load() {
-		if up := e.upstreams.Current(); up.Passage == rule {
+		if up := e.upstreams.Current(); up.Rule == rule {
 			if failure := e.port.failure(); failure != nil {
 				return *failure
 			}
@@ -38,9 +38,9 @@ func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Chec
 
 // Refusals returns a check for each limit because of which gRPC has recently refused a request to a forward from
 // [Forwards.Status]. They are no failure of the path, because other calls pass.
-func (f *Forwards) Refusals(rule config.Passage) []health.Check {
+func (f *Forwards) Refusals(rule config.Rule) []health.Check {
 	for _, e := range *f.entries.Load() {
-		if e.upstreams.Current().Passage == rule {
+		if e.upstreams.Current().Rule == rule {
 			return e.limits.refusals.checks()
 		}
 	}

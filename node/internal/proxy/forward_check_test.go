@@ -49,7 +49,7 @@ func TestCheckClassifiesTheAnswer(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var calls atomic.Int32
-			rule := config.Passage{Service: "a.B", Allow: config.Allow("*")}
+			rule := config.Rule{Service: "a.B", Allow: config.Allow("*")}
 			if c.flags == view.OfferTCP {
 				rule.Protocol = config.ProtocolTCP
 			}
@@ -75,7 +75,7 @@ func (w *withdrawing) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 func TestCheckOfProviderThatWithdraws(t *testing.T) {
 	network := &withdrawing{roundRobin{peers: []fakePeer{{id: first}}}}
 	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
-	if got := f.Check(t.Context(), config.Passage{Service: "a.B", Allow: config.Allow("*")}); got[0].Cause != health.CauseBackend {
+	if got := f.Check(t.Context(), config.Rule{Service: "a.B", Allow: config.Allow("*")}); got[0].Cause != health.CauseBackend {
 		t.Errorf("got %+v, want CauseBackend", got)
 	}
 }
@@ -94,7 +94,7 @@ func TestChecksOfOneBackendAreLimited(t *testing.T) {
 			},
 		})
 		defer r.Close()
-		r.Apply([]config.Passage{{Service: "db", Protocol: config.ProtocolTCP}}, 0)
+		r.Apply([]config.Rule{{Service: "db", Protocol: config.ProtocolTCP}}, 0)
 		var checks sync.WaitGroup
 		defer checks.Wait()
 		for range 2 * maxChecks {

@@ -152,7 +152,7 @@ func (*roundRobin) LastResorts() []upstream.LastResort    { return nil }
 func (*roundRobin) Absent() []gossip.Place                { return nil }
 func (*roundRobin) CheckMembership(context.Context) error { return nil }
 
-func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.Contact, upstream.SharedConn, error) {
+func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.MemberRecord, upstream.SharedConn, error) {
 	return nil, nil, errors.New("no such member")
 }
 
@@ -178,18 +178,18 @@ func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.Cl
 }
 
 // serveForward serves one rule, and returns its address.
-func serveForward(t *testing.T, rule config.Passage, network Network) string {
+func serveForward(t *testing.T, rule config.Rule, network Network) string {
 	t.Helper()
 	return serveForwardWith(t, rule, network, net.Listen)
 }
 
 // serveForwardWith is like serveForward, but opens the port with listen.
-func serveForwardWith(t *testing.T, rule config.Passage, network Network, listen func(string, string) (net.Listener, error)) string {
+func serveForwardWith(t *testing.T, rule config.Rule, network Network, listen func(string, string) (net.Listener, error)) string {
 	t.Helper()
 	f := NewForwards(ForwardsConfig{
 		Listen: listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
 	})
-	change, err := f.Prepare([]config.Passage{rule})
+	change, err := f.Prepare([]config.Rule{rule})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func serveForwardWith(t *testing.T, rule config.Passage, network Network, listen
 // forwardTo serves a forward to peers, and dials it.
 func forwardTo(t *testing.T, peers ...fakePeer) *grpc.ClientConn {
 	t.Helper()
-	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}, &roundRobin{peers: peers})).conn
+	return dialPeer(t, pki.ID{}, serveForward(t, config.Rule{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}, &roundRobin{peers: peers})).conn
 }
 
 // say streams words to /a.B/Say, and returns the response and the peer IDs in its header and trailer.

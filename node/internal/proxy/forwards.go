@@ -32,7 +32,7 @@ type Network interface {
 
 	// FindMember returns the server-mode member that has a name or ID prefix, which may be this node. It considers the
 	// members outside the list only if none inside matches, and returns no connection for those.
-	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, upstream.SharedConn, error)
+	FindMember(ctx context.Context, text string, list config.AllowList) (*view.MemberRecord, upstream.SharedConn, error)
 
 	// CheckMembership returns an error if this node knows that it is no longer a member.
 	CheckMembership(ctx context.Context) error
@@ -91,7 +91,7 @@ type entry struct {
 
 // A ForwardStatus is a forward in effect.
 type ForwardStatus struct {
-	config.Passage
+	config.Rule
 	Bound     string // the address that it listens on
 	Providers int    // available peers that may get its calls
 	Running   int
@@ -126,10 +126,10 @@ func NewForwards(c ForwardsConfig) *Forwards {
 }
 
 // PortKey identifies the port of a rule across reloads and restarts. Each rule with port 0 has its own.
-func PortKey(rule config.Passage) string { return sockets.ListenerKey(rule.Address, rule.Service) }
+func PortKey(rule config.Rule) string { return sockets.ListenerKey(rule.Address, rule.Service) }
 
 // open takes the inherited listener of a rule, or binds its address.
-func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
+func (f *Forwards) open(rule config.Rule) (_ *port, err error) {
 	p := &port{key: PortKey(rule), gate: newGate(f.config.Log.With("listen", rule.Address))}
 	p.listener = f.config.Handover.TakeListener(p.key)
 	if p.listener == nil {
@@ -153,13 +153,13 @@ func (f *Forwards) open(rule config.Passage) (_ *port, err error) {
 // A Change is a new set of forwards whose ports are bound. Call Commit or Cancel.
 type Change struct {
 	forwards *Forwards
-	rules    []config.Passage
+	rules    []config.Rule
 	ports    []*port // of each rule
 	opened   []*port
 }
 
 // Prepare binds the ports that rules need. If it fails, nothing has changed.
-func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
+func (f *Forwards) Prepare(rules []config.Rule) (*Change, error) {
 	c := &Change{forwards: f, rules: rules}
 	available := map[string][]*port{}
 	for _, e := range *f.entries.Load() {
@@ -200,7 +200,7 @@ func (c *Change) Cancel() {
 func (c *Change) Commit(grace time.Duration) {
 	f := c.forwards
 	old := *f.entries.Load()
-	byPort := map[*port][]config.Passage{}
+	byPort := map[*port][]config.Rule{}
 	for i, rule := range c.rules {
 		byPort[c.ports[i]] = append(byPort[c.ports[i]], rule)
 	}
@@ -269,7 +269,7 @@ func (e entry) restrictTo(remaining []entry) {
 
 // forwardFor returns the port's existing forward for a rule's service, or a new one if there is none or the protocol
 // has changed.
-func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
+func (f *Forwards) forwardFor(p *port, rule config.Rule) *forward {
 	if p.server != nil && p.mode.protocol == protocolOf(rule) {
 		if kept := (*p.table.Load())[rule.Name()]; kept != nil {
 			return kept
@@ -279,7 +279,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 	return f.newForward(rule)
 }
 
-func (f *Forwards) newForward(rule config.Passage) *forward {
+func (f *Forwards) newForward(rule config.Rule) *forward {
 	return &forward{
 		service: rule.Name(), protocol: protocolOf(rule), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
 		limits: newLimits(rule, f.config.MaxMessage, f.config.Log), log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
@@ -343,7 +343,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		}
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
-			Passage: up.Passage, Bound: e.port.boundAddress(up.Passage), Providers: len(providers), Running: e.rule.Running(),
+			Rule: up.Rule, Bound: e.port.boundAddress(up.Rule), Providers: len(providers), Running: e.rule.Running(),
 			Failure: failure, Fallback: up.Fallback(),
 			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})

@@ -28,7 +28,7 @@ func (c connFrom) RemoteAddr() net.Addr { return c.from }
 // exception.
 func TestGateMatchesSources(t *testing.T) {
 	g := newGate(slog.New(slog.DiscardHandler))
-	g.set(config.Passage{Sources: "172.17.0.0/16 10.0.0.1 fe80::/64"}.Networks())
+	g.set(config.Rule{Sources: "172.17.0.0/16 10.0.0.1 fe80::/64"}.Networks())
 	for from, want := range map[string]bool{
 		"172.17.3.4": true, "::ffff:172.17.3.4": true, "10.0.0.1": true, "fe80::1%br0": true,
 		"172.18.0.1": false, "10.0.0.2": false, "127.0.0.1": false, "::ffff:127.0.0.1": false, "::1": false,
@@ -53,7 +53,7 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 			context.AfterFunc(t.Context(), func() { _ = conn.Close() })
 		}
 	}()
-	peer, _, _ := tcpRoute(t, second, config.Passage{Address: backend.Addr().String()})
+	peer, _, _ := tcpRoute(t, second, config.Rule{Address: backend.Addr().String()})
 	for _, protocol := range []string{config.ProtocolTCP, config.ProtocolGRPC} {
 		f := NewForwards(ForwardsConfig{
 			Listen: net.Listen, Network: &roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP},
@@ -63,7 +63,7 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 		// reloadAndConnect applies sources, connects from 127.0.0.1 and reads one byte. That byte comes from the
 		// backend on a TCP port, and from the HTTP/2 settings on a gRPC port.
 		reloadAndConnect := func(sources string) (net.Conn, error) {
-			change, err := f.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources, Allow: config.Allow("*")}})
+			change, err := f.Prepare([]config.Rule{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources, Allow: config.Allow("*")}})
 			if err != nil {
 				t.Fatal(err)
 			}

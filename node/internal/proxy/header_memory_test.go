@@ -72,12 +72,12 @@ func expectHeaderMemoryBack(t *testing.T, calls *inflight.Tracker) {
 }
 
 // serveSmallForward is like serveForward with the least memory for headers, and also returns the forward's tracker.
-func serveSmallForward(t *testing.T, rule config.Passage, network Network) (string, *inflight.Tracker) {
+func serveSmallForward(t *testing.T, rule config.Rule, network Network) (string, *inflight.Tracker) {
 	calls := newSmallTracker()
 	f := NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler)})
 	rule.Address = "127.0.0.1:0"
 	rule.Allow = config.Allow("*")
-	change, err := f.Prepare([]config.Passage{rule})
+	change, err := f.Prepare([]config.Rule{rule})
 	testutil.NoError(t, err)
 	change.Commit(0)
 	t.Cleanup(f.Close)
@@ -87,9 +87,9 @@ func serveSmallForward(t *testing.T, rule config.Passage, network Network) (stri
 
 func newSmallHTTPProxy(t *testing.T) (*tunnel, *inflight.Tracker) {
 	u := &tunnel{T: t, backend: listen(t)}
-	peer, _, _ := tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
+	peer, _, _ := tcpRoute(t, second, config.Rule{Address: u.backend.Addr().String(), NoHealthCheck: true})
 	var calls *inflight.Tracker
-	u.address, calls = serveSmallForward(t, config.Passage{Service: "db", Protocol: config.ProtocolHTTPProxy},
+	u.address, calls = serveSmallForward(t, config.Rule{Service: "db", Protocol: config.ProtocolHTTPProxy},
 		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP})
 	return u, calls
 }
@@ -177,7 +177,7 @@ func checkMetadataMemory(t *testing.T, conn *grpc.ClientConn, calls *inflight.Tr
 
 func TestForwardClaimsMemoryForLargeMetadata(t *testing.T) {
 	peer := grpcPeer(t, first, new(atomic.Int32), padHeaders)
-	address, calls := serveSmallForward(t, config.Passage{Service: "a.B"}, &roundRobin{peers: []fakePeer{peer}})
+	address, calls := serveSmallForward(t, config.Rule{Service: "a.B"}, &roundRobin{peers: []fakePeer{peer}})
 	checkMetadataMemory(t, dialPeer(t, pki.ID{}, address).conn, calls)
 }
 
@@ -191,7 +191,7 @@ func TestRouteClaimsMemoryForLargeMetadata(t *testing.T) {
 		Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
 	})
 	backend := strings.TrimPrefix(grpcPeer(t, first, new(atomic.Int32), padHeaders).conn.Target(), "passthrough:///")
-	routes.Apply([]config.Passage{{Service: "a.B", Address: backend, NoHealthCheck: true, Allow: config.Allow("*")}}, 0)
+	routes.Apply([]config.Rule{{Service: "a.B", Address: backend, NoHealthCheck: true, Allow: config.Allow("*")}}, 0)
 	t.Cleanup(routes.Close)
 
 	l, member := listen(t), calls.Open(inflight.Member, func() {})
@@ -205,7 +205,7 @@ func TestRouteClaimsMemoryForLargeMetadata(t *testing.T) {
 
 // An unfinished header block belongs to no call yet, so only closing the connection can end it.
 func TestForwardClosesAHeaderBlockBeyondItsMemory(t *testing.T) {
-	address, _ := serveSmallForward(t, config.Passage{Service: "a.B"}, &roundRobin{})
+	address, _ := serveSmallForward(t, config.Rule{Service: "a.B"}, &roundRobin{})
 	a := attack(t, address)
 	fields := bytes.Repeat([]byte{0x00, 1, 'a', 1, 'b'}, 3000) // a: b in HPACK
 	err := a.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: fields})

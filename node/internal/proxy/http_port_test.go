@@ -30,8 +30,8 @@ const (
 func newHTTPProxy(t *testing.T, sources string) *tunnel {
 	u := &tunnel{T: t, backend: listen(t)}
 	var peer fakePeer
-	peer, u.server, u.calls = tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
-	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Sources: sources, Allow: config.Allow("*")},
+	peer, u.server, u.calls = tcpRoute(t, second, config.Rule{Address: u.backend.Addr().String(), NoHealthCheck: true})
+	u.address = serveForward(t, config.Rule{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Sources: sources, Allow: config.Allow("*")},
 		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP})
 	return u
 }
@@ -141,9 +141,9 @@ func (l tappedListener) Accept() (net.Conn, error) {
 // When a node stops or is killed, net/http or the kernel closes the client's connection before the handler can react.
 func TestHTTPProxyResetsAResponseWhenItsNodeExits(t *testing.T) {
 	u := &tunnel{T: t, backend: listen(t)}
-	peer, _, _ := tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
+	peer, _, _ := tcpRoute(t, second, config.Rule{Address: u.backend.Addr().String(), NoHealthCheck: true})
 	port := tappedListener{Listener: listen(t), accepted: make(chan net.Conn, 1)}
-	u.address = serveForwardWith(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
+	u.address = serveForwardWith(t, config.Rule{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
 		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP}, func(string, string) (net.Listener, error) { return port, nil })
 	download := func() (client, node, server net.Conn) {
 		client = u.send("GET http://db.g2g/ HTTP/1.0\r\n\r\n")

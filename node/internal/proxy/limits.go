@@ -28,7 +28,7 @@ type limits struct {
 }
 
 // newLimits returns the limits of a forward. A route must also set atRoute.
-func newLimits(rule config.Passage, maxMessage int, log *slog.Logger) limits {
+func newLimits(rule config.Rule, maxMessage int, log *slog.Logger) limits {
 	return limits{
 		maxMessage: maxMessage, application: rule.Protocol == config.ProtocolGRPCApp, refusals: &refusalLog{log: log, service: rule.Name()},
 	}

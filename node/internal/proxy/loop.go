@@ -68,7 +68,7 @@ func (r *Routes) loopOf(rt *route) error {
 	for _, e := range *forwards.entries.Load() {
 		up := e.upstreams.Current()
 		atMemberAddress := e.port.members != nil && to.address.Port() == e.port.members.port && e.port.members.listeners.has(to.address.Addr())
-		if upstream.IncludesSelf(up.Passage) && (atMemberAddress || to.is(up.Socket(), e.port.address)) {
+		if upstream.IncludesSelf(up.Rule) && (atMemberAddress || to.is(up.Socket(), e.port.address)) {
 			return errLoop
 		}
 	}

@@ -51,7 +51,7 @@ func TestWhichCallsLoop(t *testing.T) {
 		for _, local := range []bool{true, false} {
 			address, _ := netip.ParseAddrPort(c.listener)
 			e := entry{new(forward), &port{address: address}}
-			e.upstreams.Set(upstream.New(upstream.Config{}, config.Passage{Address: c.listener, Local: local}, nil))
+			e.upstreams.Set(upstream.New(upstream.Config{}, config.Rule{Address: c.listener, Local: local}, nil))
 			routes, rt := &Routes{forwards: new(Forwards)}, new(route)
 			routes.forwards.entries.Store(&[]entry{e})
 			rt.reached.Store(&c.backend)

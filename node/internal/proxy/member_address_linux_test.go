@@ -11,7 +11,7 @@ import (
 // With member addresses, a route tests its backend from that range, and still notes where it has led, which detects loops.
 func TestCheckUsesTheRangeOfMemberAddresses(t *testing.T) {
 	l := listen(t)
-	rt := &route{Passage: config.Passage{Address: l.Addr().String()}, backend: new(backend)}
+	rt := &route{Rule: config.Rule{Address: l.Addr().String()}, backend: new(backend)}
 	rt.perMember.Store(true)
 	if err := rt.connectAndClose(t.Context()); err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ type memberPorts struct {
 	listeners *listenerSet
 
 	mu        sync.Mutex
-	rule      config.Passage  // of the latest assignment, if there was one
+	rule      config.Rule     // of the latest assignment, if there was one
 	holders   sockets.Holders // likewise
 	addresses map[netip.Addr]*memberPort
 	excess    []sockets.Assignment // beyond sockets.MaxMemberListeners
@@ -86,7 +86,7 @@ func (f *Forwards) MemberLists() MemberLists {
 func (f *Forwards) AssignAddresses(holders map[config.AllowList]sockets.Holders) (bound bool) {
 	bound = true
 	for _, e := range *f.entries.Load() {
-		rule := e.upstreams.Current().Passage
+		rule := e.upstreams.Current().Rule
 		if ofList, known := holders[rule.Allow]; known && e.port.members != nil {
 			bound = e.port.members.assign(rule, ofList) && bound
 		}
@@ -106,7 +106,7 @@ func (m *memberPorts) usedSince(since time.Time) bool {
 }
 
 // assign replaces the addresses, and reports whether all of them could be bound.
-func (m *memberPorts) assign(rule config.Passage, holders sockets.Holders) (bound bool) {
+func (m *memberPorts) assign(rule config.Rule, holders sockets.Holders) (bound bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if rule == m.rule && maps.Equal(holders, m.holders) {

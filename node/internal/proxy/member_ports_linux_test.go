@@ -30,7 +30,7 @@ func BenchmarkMemberListeners(b *testing.B) {
 		before := inUse()
 		first := testutil.Must(sockets.ReservePort("0", net.Listen))
 		m := newMemberPorts("members:0", first, ForwardsConfig{Listen: net.Listen, Handover: new(sockets.Handover)})
-		if !m.assign(config.Passage{}, holders) {
+		if !m.assign(config.Rule{}, holders) {
 			b.Fatal("an address could not be bound")
 		}
 		most = max(most, inUse()-before)

@@ -44,7 +44,7 @@ func callOwnRoute(t *testing.T, protocol, method string) (grpc.ClientStream, net
 		Calls:      inflight.NewTracker(inflight.Config{Budget: grpcx.NewBudget(1)}),
 		MaxMessage: 1 << 20, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
 	})
-	routes.Apply([]config.Passage{{Service: "a.B", Protocol: protocol, Address: "127.0.0.1:1", Allow: config.Allow("*")}}, 0)
+	routes.Apply([]config.Rule{{Service: "a.B", Protocol: protocol, Address: "127.0.0.1:1", Allow: config.Allow("*")}}, 0)
 	t.Cleanup(routes.Close)
 
 	conn := testutil.Must(routes.Loopback(func() pki.Member { return self }))

@@ -86,7 +86,7 @@ func TestOnlySmallUnaryRequestsAreComplete(t *testing.T) {
 				}
 				return nil
 			})
-			rule := config.Passage{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}
+			rule := config.Rule{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}
 			sendAtOnce(t, serveForward(t, rule, &roundRobin{peers: []fakePeer{provider}}), c.sizes, c.ended)
 
 			if got := nextOf(t, announced); got != c.complete {
@@ -144,7 +144,7 @@ func TestRequestThatIsReadAheadIsCounted(t *testing.T) {
 	network.peers = []fakePeer{{id: first}}
 	forwards := NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: calls, MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(forwards.Close)
-	testutil.Must(forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}})).Commit(0)
+	testutil.Must(forwards.Prepare([]config.Rule{{Service: "a.B", Address: "127.0.0.1:0", Allow: config.Allow("*")}})).Commit(0)
 
 	sendAtOnce(t, forwards.Status()[0].Bound, []int{size}, true)
 	nextOf(t, network.waiting)

@@ -44,7 +44,7 @@ type port struct {
 }
 
 // boundAddress returns the address on which the port of a rule listens, as a user would write it.
-func (p *port) boundAddress(rule config.Passage) string {
+func (p *port) boundAddress(rule config.Rule) string {
 	mayBeWildcard := rule.Sources != "" && p.key == rule.Address // the system reports every wildcard as [::]
 	if rule.Socket() != "" || p.members != nil || mayBeWildcard {
 		return rule.Address
@@ -58,12 +58,12 @@ type mode struct {
 	connections bool
 }
 
-func modeOf(rule config.Passage) mode {
+func modeOf(rule config.Rule) mode {
 	return mode{protocol: protocolOf(rule), connections: rule.Balance == config.BalanceConnection}
 }
 
 // protocolOf returns the protocol of a rule, which is never empty.
-func protocolOf(rule config.Passage) string { return cmp.Or(rule.Protocol, config.ProtocolGRPC) }
+func protocolOf(rule config.Rule) string { return cmp.Or(rule.Protocol, config.ProtocolGRPC) }
 
 // A socketFile is the listener of a Unix socket.
 type socketFile interface {

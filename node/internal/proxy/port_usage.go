@@ -68,10 +68,10 @@ func (u *portUsage) reset() {
 // CheckUsage returns a failed check if the port of a forward from [Forwards.Status] has received only calls to services
 // that it does not forward, and otherwise nil. The forward does not remember it as a failure, because any local program
 // can send such a call.
-func (f *Forwards) CheckUsage(rule config.Passage) []health.Check {
+func (f *Forwards) CheckUsage(rule config.Rule) []health.Check {
 	for _, e := range *f.entries.Load() {
 		unknown, _ := e.port.usage.onlyUnknown()
-		if unknown != "" && e.upstreams.Current().Passage == rule {
+		if unknown != "" && e.upstreams.Current().Rule == rule {
 			message := reason.OtherServices.Error() + ", such as " + unknown
 			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Reason: reason.OtherServices, Message: message}}
 		}

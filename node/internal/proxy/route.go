@@ -58,15 +58,15 @@ type Routes struct {
 	withdrawn bool // see Withdraw
 
 	// The table is made from these.
-	rules     []config.Passage
+	rules     []config.Rule
 	grace     time.Duration
 	listeners map[string]*Listener
 }
 
-// A route is one backend. Its embedded Passage lacks Allow, Drain, MemberAddress and Hold, because those can change; see
+// A route is one backend. Its embedded Rule lacks Allow, Drain, MemberAddress and Hold, because those can change; see
 // the fields allow, draining, perMember and hold.
 type route struct {
-	config.Passage
+	config.Rule
 	allow      atomic.Pointer[config.AllowList]
 	draining   atomic.Bool
 	perMember  atomic.Bool
@@ -97,7 +97,7 @@ func (r *route) application() bool { return r.Protocol == config.ProtocolGRPCApp
 
 // A RouteStatus is a route in effect.
 type RouteStatus struct {
-	config.Passage
+	config.Rule
 	Health  Health
 	Error   string // of the last check, if it failed
 	Running int
@@ -127,12 +127,12 @@ func (r *Routes) Drain() { r.stop() }
 
 // Apply replaces the routes. Calls that are no longer allowed end at once. Calls to a backend that
 // was removed or replaced can continue for grace.
-func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
+func (r *Routes) Apply(rules []config.Rule, grace time.Duration) {
 	r.rules = rules
 	r.grace = grace
 	rules = slices.Clip(rules) // so that the appends below do not write to the caller's array
 	for service, l := range r.listeners {
-		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: *l.list.Load()})
+		rules = append(rules, config.Rule{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: *l.list.Load()})
 	}
 
 	old := *r.table.Load()
@@ -146,7 +146,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		fixed.Hold = 0
 
 		rt := old[rule.Service]
-		if rt == nil || rt.Passage != fixed {
+		if rt == nil || rt.Rule != fixed {
 			rt = r.open(fixed, rule.Allow)
 		}
 		rt.allow.Store(&rule.Allow)
@@ -180,10 +180,10 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 }
 
 // open creates the route for a rule, and starts its health checks unless they are disabled.
-func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
+func (r *Routes) open(rule config.Rule, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
-		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
+		Rule: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, budget: r.config.Calls.Budget()}, firstCheck: make(chan struct{}),
 		listeners: r.config.Listeners, pollDue: make(chan struct{}, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
@@ -227,7 +227,7 @@ func (r *Routes) Status() (list []RouteStatus) {
 
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
-	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
+	s := RouteStatus{Rule: r.Rule, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
 	s.Withdrawn = checked.withdrawn()
 	s.Drain = r.draining.Load()
 	s.MemberAddress = r.perMember.Load()
@@ -258,7 +258,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.
 	if path.application != rt.application() {
 		r.logRefusal(in, path, caller, codes.Unimplemented)
-		return unsent(in, status.Errorf(codes.Unimplemented, "route %s has the protocol %s", service, protocolOf(rt.Passage)))
+		return unsent(in, status.Errorf(codes.Unimplemented, "route %s has the protocol %s", service, protocolOf(rt.Rule)))
 	}
 
 	// Answer a test of the path. One with the wrong protocol continues, and is refused below like a call.

@@ -60,7 +60,7 @@ func TestUnconfirmedContinuationResetsTheClient(t *testing.T) {
 		ProviderRestarts: func(context.Context) context.Context { return restarting },
 	})
 	defer forwards.Close()
-	testutil.Must(forwards.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")}})).Commit(0)
+	testutil.Must(forwards.Prepare([]config.Rule{{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")}})).Commit(0)
 
 	// The reset can be fast enough to fail the dial.
 	if client, err := net.Dial("tcp", forwards.Status()[0].Bound); err == nil {

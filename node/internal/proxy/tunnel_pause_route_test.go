@@ -58,7 +58,7 @@ func withParking(t *testing.T, f func(p *parking)) {
 			return near, nil
 		}
 		p.routes = NewRoutes(RoutesConfig{Dial: dial, Calls: p.calls, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {}})
-		p.apply(func(*config.Passage) {})
+		p.apply(func(*config.Rule) {})
 		t.Cleanup(func() {
 			p.routes.Close()
 			synctest.Wait()
@@ -91,15 +91,15 @@ func wantNoFailures(t *testing.T, calls *inflight.Tracker, tolerated ...codes.Co
 }
 
 // apply sets the routes, after change has edited "db".
-func (p *parking) apply(change func(db *config.Passage)) {
-	db := config.Passage{
+func (p *parking) apply(change func(db *config.Rule)) {
+	db := config.Rule{
 		Service: "db", Address: "backend:1", Protocol: config.ProtocolTCP, NoHealthCheck: true, Hold: time.Hour,
 		Allow: config.Allow(owner.String(), otherMember.String()),
 	}
 	twin := db
 	twin.Service = "twin"
 	change(&db)
-	p.routes.Apply([]config.Passage{db, twin}, time.Hour)
+	p.routes.Apply([]config.Rule{db, twin}, time.Hour)
 }
 
 // A callerConn is a connection of a member to a parking.
@@ -199,9 +199,9 @@ func TestPausedSocketIsBoundToItsCallerRouteAndToken(t *testing.T) {
 		wantRefused("another token", owner, "db", strings.Repeat("X", tokenSize))
 		wantRefused("no token", owner, "db", "")
 
-		p.apply(func(db *config.Passage) { db.Address = "backend:2" })
+		p.apply(func(db *config.Rule) { db.Address = "backend:2" })
 		wantRefused("another backend", owner, "db", testToken)
-		p.apply(func(*config.Passage) {})
+		p.apply(func(*config.Rule) {})
 
 		p.wantContinues(backend)
 		wantRefused("a tunnel that has continued", owner, "db", testToken)
@@ -247,7 +247,7 @@ func TestOnlyTheMarkTakesAPausedSocket(t *testing.T) {
 func TestPausedSocketIsReset(t *testing.T) {
 	for name, end := range map[string]func(p *parking){
 		"after PauseLimit": func(*parking) { <-time.After(time.Second) },
-		"by a new list":    func(p *parking) { p.apply(func(db *config.Passage) { db.Allow = config.Allow(otherMember.String()) }) },
+		"by a new list":    func(p *parking) { p.apply(func(db *config.Rule) { db.Allow = config.Allow(otherMember.String()) }) },
 		"by EndPaused":     func(p *parking) { p.calls.EndPaused(func(pki.Chain) bool { return true }) },
 		"by a stop":        func(p *parking) { p.calls.AbandonPaused() },
 		"by Recheck": func(p *parking) {
@@ -259,7 +259,7 @@ func TestPausedSocketIsReset(t *testing.T) {
 			withParking(t, func(p *parking) {
 				backend := p.pauseTunnel()
 				<-time.After(inflight.PauseLimit - time.Second)
-				p.apply(func(*config.Passage) {})
+				p.apply(func(*config.Rule) {})
 				p.calls.Recheck()
 				p.calls.EndPaused(func(pki.Chain) bool { return false })
 				if isClosed(backend) {
@@ -284,7 +284,7 @@ func TestPausedSocketIsReset(t *testing.T) {
 // A paused tunnel counts toward the limit of its member. Neither that limit nor a drain keeps it from continuing.
 func TestTunnelContinuesWhereNoNewOneOpens(t *testing.T) {
 	for want, refuse := range map[codes.Code]func(p *parking){
-		codes.Unavailable: func(p *parking) { p.apply(func(db *config.Passage) { db.Drain = true }) },
+		codes.Unavailable: func(p *parking) { p.apply(func(db *config.Rule) { db.Drain = true }) },
 		codes.ResourceExhausted: func(p *parking) {
 			rule, load := (*p.routes.table.Load())["twin"].rule, p.calls.Open(inflight.Member, func() {})
 			for range inflight.MaxPerMember - 1 {
@@ -323,7 +323,7 @@ func TestContinuedTunnelIsHeldAndHasNotFailed(t *testing.T) {
 // The list can change between the end of a stream and the parking of its socket.
 func TestSocketOfADeniedCallerIsNotParked(t *testing.T) {
 	withParking(t, func(p *parking) {
-		p.apply(func(db *config.Passage) { db.Allow = config.Allow(otherMember.String()) })
+		p.apply(func(db *config.Rule) { db.Allow = config.Allow(otherMember.String()) })
 		near, backend := net.Pipe()
 		p.routes.paused.park((*p.routes.table.Load())["db"], pki.Member{ID: owner}, newSocket(near))
 		synctest.Wait()
@@ -335,7 +335,7 @@ func TestSocketOfADeniedCallerIsNotParked(t *testing.T) {
 
 func TestWholeConnectionCannotClaimToContinue(t *testing.T) {
 	withParking(t, func(p *parking) {
-		p.apply(func(db *config.Passage) {
+		p.apply(func(db *config.Rule) {
 			db.Protocol = config.ProtocolGRPC
 			db.Balance = config.BalanceConnection
 			db.Drain = true

@@ -34,7 +34,7 @@ type restartable struct {
 	genesis        pki.Genesis
 	caller         pki.Member
 	peer           fakePeer
-	route, forward config.Passage // of the next programs
+	route, forward config.Rule // of the next programs
 
 	routes   atomic.Pointer[Routes]
 	load     atomic.Pointer[inflight.Conn] // the caller's connection, as the provider sees it
@@ -60,8 +60,8 @@ func newRestartableWith(t *testing.T, memory int64) *restartable {
 	founder, caller := testutil.Identity("founder"), testutil.Identity("caller")
 	r.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
 	r.caller = pki.Member{ID: caller.ID(), Chain: testutil.Must(pki.AdmitRoot(founder, r.genesis, caller.Key(), time.Now()))}
-	r.route = config.Passage{Service: "db", Address: r.backend.Addr().String(), Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: config.Allow("*")}
-	r.forward = config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
+	r.route = config.Rule{Service: "db", Address: r.backend.Addr().String(), Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: config.Allow("*")}
+	r.forward = config.Rule{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
 
 	l := listen(t)
 	r.server = grpc.NewServer(grpc.ForceServerCodecV2(Codec()), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
@@ -92,7 +92,7 @@ func (r *restartable) startProvider(inherited *sockets.Handover) int {
 		Calls: r.calls, Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {}, Spools: r.spools,
 	})
 	r.Cleanup(routes.Close)
-	routes.Apply([]config.Passage{r.route}, 0)
+	routes.Apply([]config.Rule{r.route}, 0)
 	routes.InheritBackends(inherited, r.genesis)
 	r.load.Store(r.calls.Open(inflight.Member, func() {}))
 	r.routes.Store(routes)
@@ -111,7 +111,7 @@ func (r *restartable) startCaller(inherited *sockets.Handover) int {
 		ProviderRestarts: func(context.Context) context.Context { return r.routes.Load().config.Calls.Pausing(inflight.Server) },
 	})
 	r.Cleanup(r.forwards.Close)
-	testutil.Must(r.forwards.Prepare([]config.Passage{r.forward})).Commit(0)
+	testutil.Must(r.forwards.Prepare([]config.Rule{r.forward})).Commit(0)
 	r.forwards.InheritClients()
 	r.address = r.forwards.Status()[0].Bound
 	inherited.CloseUnused()
@@ -362,10 +362,10 @@ func TestSpilledSocketContinuesOnlyWithItsFile(t *testing.T) {
 }
 
 func TestChangedRouteResetsItsPausedTunnels(t *testing.T) {
-	for name, change := range map[string]func(*config.Passage){
-		"service":  func(p *config.Passage) { p.Service = "other" },
-		"address":  func(p *config.Passage) { p.Address = "127.0.0.1:0" },
-		"protocol": func(p *config.Passage) { p.Protocol = config.ProtocolGRPC },
+	for name, change := range map[string]func(*config.Rule){
+		"service":  func(p *config.Rule) { p.Service = "other" },
+		"address":  func(p *config.Rule) { p.Address = "127.0.0.1:0" },
+		"protocol": func(p *config.Rule) { p.Protocol = config.ProtocolGRPC },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRestartable(t)

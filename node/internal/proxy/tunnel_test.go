@@ -33,7 +33,7 @@ type tunnel struct {
 
 // tcpRoute starts a provider with the given ID, whose TCP route "db" follows rule. It treats every caller as the
 // member with the ID {9}.
-func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Server, *inflight.Tracker) {
+func tcpRoute(t *testing.T, id pki.ID, rule config.Rule) (fakePeer, *grpc.Server, *inflight.Tracker) {
 	calls := inflight.NewTracker(inflight.Config{})
 	routes := NewRoutes(RoutesConfig{
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -45,7 +45,7 @@ func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Ser
 	if !rule.Allow.IsSet() {
 		rule.Allow = config.Allow("*")
 	}
-	routes.Apply([]config.Passage{rule}, 0)
+	routes.Apply([]config.Rule{rule}, 0)
 	t.Cleanup(routes.Close)
 	l, conn := listen(t), calls.Open(inflight.Member, func() {})
 	server := grpc.NewServer(grpc.ForceServerCodecV2(Codec()), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
@@ -58,12 +58,12 @@ func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Ser
 
 // newTunnel starts a backend, a route with the settings in rule, and a forward. The forward tries the peers in
 // triedFirst before that route.
-func newTunnel(t *testing.T, rule config.Passage, triedFirst ...fakePeer) *tunnel {
+func newTunnel(t *testing.T, rule config.Rule, triedFirst ...fakePeer) *tunnel {
 	u := &tunnel{T: t, backend: listen(t)}
 	rule.Address = u.backend.Addr().String()
 	var peer fakePeer
 	peer, u.server, u.calls = tcpRoute(t, second, rule)
-	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")},
+	u.address = serveForward(t, config.Rule{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP, Allow: config.Allow("*")},
 		&roundRobin{peers: append(triedFirst, peer), flags: view.OfferTCP})
 	return u
 }
@@ -111,7 +111,7 @@ func randomBytes(random *rand.Rand) []byte {
 
 // Each direction arrives whole and ends on its own, whichever side closes first.
 func TestTunnelCarriesBothDirections(t *testing.T) {
-	u, random := newTunnel(t, config.Passage{}), rand.New(rand.NewPCG(1, 1))
+	u, random := newTunnel(t, config.Rule{}), rand.New(rand.NewPCG(1, 1))
 	for i := range 40 {
 		a, b := u.open()
 		if i%2 == 0 {
@@ -144,7 +144,7 @@ func TestTunnelCarriesBothDirections(t *testing.T) {
 func TestBrokenTunnelIsNeverACleanEnd(t *testing.T) {
 	random := rand.New(rand.NewPCG(2, 2))
 	for i := range 60 {
-		u := newTunnel(t, config.Passage{})
+		u := newTunnel(t, config.Rule{})
 		reader, writer := u.open()
 		if i%2 == 0 {
 			reader, writer = writer, reader
@@ -195,7 +195,7 @@ func TestResetThatAWriteConsumed(t *testing.T) {
 
 // A client that writes and leaves must not keep the tunnel open, however much the backend sends.
 func TestTunnelEndsWhenItsClientIsGone(t *testing.T) {
-	u := newTunnel(t, config.Passage{})
+	u := newTunnel(t, config.Rule{})
 	client, server := u.open()
 	_, _ = client.Write([]byte("goodbye"))
 	_ = client.Close()
@@ -213,7 +213,7 @@ func TestTunnelEndsWhenItsClientIsGone(t *testing.T) {
 func TestBreakUnblocksAWriter(t *testing.T) {
 	testenv.Medium(t)
 	for _, breakLink := range []bool{true, false} {
-		u := newTunnel(t, config.Passage{})
+		u := newTunnel(t, config.Rule{})
 		client, server := u.open()
 		// The backend echoes, and the client does not read.
 		go func() { _, _ = io.Copy(server, struct{ io.Reader }{server}) }()
@@ -244,9 +244,9 @@ func TestBreakUnblocksAWriter(t *testing.T) {
 
 // A tunnel skips providers that are down or deny the call, without losing the client's first bytes.
 func TestTunnelFailsOverBeforeItReads(t *testing.T) {
-	down, _, _ := tcpRoute(t, first, config.Passage{Address: "127.0.0.1:0"})
-	denies, _, _ := tcpRoute(t, pki.ID{3}, config.Passage{Address: listen(t).Addr().String(), Allow: config.Allow()})
-	client, server := newTunnel(t, config.Passage{}, down, denies).open()
+	down, _, _ := tcpRoute(t, first, config.Rule{Address: "127.0.0.1:0"})
+	denies, _, _ := tcpRoute(t, pki.ID{3}, config.Rule{Address: listen(t).Addr().String(), Allow: config.Allow()})
+	client, server := newTunnel(t, config.Rule{}, down, denies).open()
 	_, _ = client.Write([]byte("hello"))
 	_ = client.CloseWrite()
 	if got, err := io.ReadAll(server); string(got) != "hello" || err != nil {
@@ -256,7 +256,7 @@ func TestTunnelFailsOverBeforeItReads(t *testing.T) {
 
 // With ProxyProtocol, the backend first gets a PROXY protocol v2 header with the caller's node ID and mode.
 func TestProxyHeader(t *testing.T) {
-	client, server := newTunnel(t, config.Passage{ProxyProtocol: true}).open()
+	client, server := newTunnel(t, config.Rule{ProxyProtocol: true}).open()
 	_, _ = client.Write([]byte("data"))
 	_ = client.CloseWrite()
 	got, err := io.ReadAll(server)

@@ -165,7 +165,7 @@ func (q *Queries) reportDenial(peer pki.ID, detail string) {
 	if time.Since(q.deniedAt) >= core.EventSpacing {
 		q.denials, q.deniedAt = nil, time.Now()
 	}
-	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
+	event := gossip.Event{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
 	if len(q.denials) >= core.EventBurst || slices.Contains(q.denials, detail) {
 		q.Events.AuditDenial(event)
 		return

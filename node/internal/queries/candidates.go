@@ -25,7 +25,7 @@ type candidate struct {
 	chain pki.Chain
 
 	// The other fields are zero for a member outside the view.
-	record     *view.Contact
+	record     *view.MemberRecord
 	state      view.State
 	listed     bool // see view.Entry.Listed
 	responsive bool
@@ -53,7 +53,7 @@ func (q *Queries) newCandidate(now time.Time, r records.Admission) candidate {
 	id := r.Chain.Subject().ID()
 	m := naming.Member{ID: id.String(), Name: r.Name, Former: r.Former, Seen: r.Seen}
 
-	ends, err := q.Self.Trust().Rulings.Judge(r.Chain)
+	ends, err := q.Self.Trust().Revocations.Judge(r.Chain)
 	switch {
 	case err != nil || pki.Over(ends, now) != nil:
 		m.State = naming.Removed
@@ -69,7 +69,7 @@ func (q *Queries) newCandidate(now time.Time, r records.Admission) candidate {
 
 // locate adds what the view knows of c.
 func (c *candidate) locate(now time.Time, m *gossip.Machine) {
-	if own := m.Contact(); own.ID == c.id {
+	if own := m.MemberRecord(); own.ID == c.id {
 		c.record = own
 		c.state = view.Alive
 		c.listed = true
@@ -84,7 +84,7 @@ func (c *candidate) locate(now time.Time, m *gossip.Machine) {
 	if triedInVain := e.State == view.Unheard && e.Instead; triedInVain {
 		return
 	}
-	c.record = e.Contact
+	c.record = e.MemberRecord
 	c.state = e.State
 	c.listed = e.Listed()
 	c.responsive = e.State == view.Alive && !e.Unreachable

@@ -17,7 +17,7 @@ import (
 // Peers returns the current query order.
 func (q *Queries) Peers() []engine.Peer {
 	return lists.Map(q.Self.Order(), func(p gossip.Place) engine.Peer {
-		return engine.Peer{ID: p.ID, Name: p.Name, Rank: p.Rank, Distance: p.Distance, P99: p.P99}
+		return engine.Peer{ID: p.ID, Name: p.Name, Rank: p.Rank, RTT: p.RTT, P99: p.P99}
 	})
 }
 

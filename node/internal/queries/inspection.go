@@ -26,8 +26,8 @@ type InspectionConfig struct {
 	Events *core.EventLog
 	Panics *base.Recoverer
 
-	LocalPicture func(context.Context) (core.Picture, error)
-	FindingKinds func(core.Picture) []string
+	LocalSnapshot func(context.Context) (core.Snapshot, error)
+	FindingKinds  func(core.Snapshot) []string
 
 	// Answer runs a read-only method of the admin API. It is nil if the node has none.
 	Answer core.Answerer

@@ -22,7 +22,7 @@ func TestCheckTarget(t *testing.T) {
 		{view.Left, false},
 		{view.Evicted, false},
 	} {
-		err := checkTarget(&view.Entry{Contact: &view.Contact{}, State: c.state})
+		err := checkTarget(&view.Entry{MemberRecord: &view.MemberRecord{}, State: c.state})
 		if (err == nil) != c.callable {
 			t.Errorf("%+v: got %v", c, err)
 		}

@@ -20,11 +20,11 @@ const (
 	probePatience = 250 * time.Millisecond
 )
 
-// Picture returns the node's state for another member. It also tests the disk, as g2g doctor does locally, because an
+// Snapshot returns the node's state for another member. It also tests the disk, as g2g doctor does locally, because an
 // idle node would not notice for a long time that its disk is full.
-func (in *Inspection) Picture(ctx context.Context) (core.Picture, error) {
+func (in *Inspection) Snapshot(ctx context.Context) (core.Snapshot, error) {
 	diskErr := in.probe.result(in.Dir.Probe)
-	p, err := in.LocalPicture(ctx)
+	p, err := in.LocalSnapshot(ctx)
 	if err == nil && p.DiskError == "" && diskErr != nil {
 		p.DiskError = diskErr.Error()
 	}
@@ -43,14 +43,14 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 		return in.examination, nil
 	}
 
-	p, err := in.Picture(ctx)
+	p, err := in.Snapshot(ctx)
 	if err != nil {
 		return lookup.Examination{}, err
 	}
-	lifetime := p.Leaf.NotAfter.Sub(p.Leaf.NotBefore)
+	lifetime := p.Certificate.NotAfter.Sub(p.Certificate.NotBefore)
 	exam := lookup.Examination{
 		Findings:           in.findings(p),
-		CertificateOverdue: p.Leaf.NotAfter.Sub(p.Now) < lifetime/4,
+		CertificateOverdue: p.Certificate.NotAfter.Sub(p.Now) < lifetime/4,
 		SawClone:           in.sawClone(p.Now),
 	}
 
@@ -69,7 +69,7 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 
 // findings returns the kinds of the node's findings. Every node is isolated from its start until it has heard from a peer, so
 // a node that has just started reports that it is connecting instead. Otherwise, any restart could fail a survey.
-func (in *Inspection) findings(p core.Picture) []string {
+func (in *Inspection) findings(p core.Snapshot) []string {
 	const isolated, connecting = string(health.Isolated), string(health.Connecting)
 
 	kinds := in.FindingKinds(p)

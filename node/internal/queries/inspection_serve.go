@@ -102,7 +102,7 @@ func (in *Inspection) authorize(ctx context.Context, caller pki.Member, presente
 	}
 
 	detail := fmt.Sprintf("%s is not allowed to inspect this node: %v", caller.ID, err)
-	in.Events.Emit(gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: caller.ID, Name: in.NameOf(caller.ID), Detail: detail})
+	in.Events.Emit(gossip.Event{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: caller.ID, Name: in.NameOf(caller.ID), Detail: detail})
 	return status.Error(codes.PermissionDenied, detail)
 }
 

@@ -29,7 +29,7 @@ const (
 
 // lookUp returns members that match l and respond, and pins them in the view. It returns nothing if the view
 // already holds the whole network, or if this node is evicted. inView says whether the view has a match.
-func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*view.Contact, error) {
+func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*view.MemberRecord, error) {
 	patience := lookupPatience
 	if inView {
 		patience = 0
@@ -154,14 +154,14 @@ func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64
 // because the members beyond its view would not hear of it otherwise.
 func (q *Queries) Census(ctx context.Context, rivalsOf []pki.ID) lookup.Admissions {
 	l := wire.Lookup{RivalsOf: rivalsOf}
-	if own := q.Self.Contact(); own.Mode == pki.Server {
-		l.Sender = own.Sealed
+	if own := q.Self.MemberRecord(); own.Mode == pki.Server {
+		l.Sender = own.Envelope
 	}
 	return q.admissions(ctx, l)
 }
 
 // announced passes on the member record of a server that takes a census.
-func (q *Queries) announced(c *view.Contact) {
+func (q *Queries) announced(c *view.MemberRecord) {
 	q.finder.Expect(c)
 	q.NoteMember(c.Chain)
 }

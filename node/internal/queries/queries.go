@@ -78,8 +78,8 @@ func New(cfg Config) (*Queries, error) {
 		Config: cfg, Cache: lookup.NewViewCache(cfg.Self.DoWithOrder), relocating: make(chan struct{}, maxRelocating),
 	}
 	q.guard = sync.OnceValue(q.loadGuard)
-	directory := lookup.NewDirectory(q.Cache, func(e pki.Envelope) (*view.Contact, error) {
-		return q.Self.Member().Gate.Contact(time.Now(), wire.Envelope(e))
+	directory := lookup.NewDirectory(q.Cache, func(e pki.Envelope) (*view.MemberRecord, error) {
+		return q.Self.Member().Gate.MemberRecord(time.Now(), wire.Envelope(e))
 	}, func(body []byte, known records.Admission) (wire.Admission, error) {
 		return q.Self.Member().Gate.Admission(body, known)
 	})

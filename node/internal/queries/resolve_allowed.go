@@ -19,7 +19,7 @@ const maxSearches = 3
 // ResolveAmong is like [Queries.ResolveServer] among the members that are allowed. A namesake that is not allowed neither
 // hides such a member nor makes the name ambiguous. It is returned only if no allowed member matches, so that the caller
 // can report a denial.
-func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(pki.ID, pki.Chain) bool) (*view.Contact, error) {
+func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(pki.ID, pki.Chain) bool) (*view.MemberRecord, error) {
 	callable := func(c candidate) bool {
 		return c.record != nil && c.record.Mode == pki.Server && c.State != naming.Removed && c.Is(text)
 	}

@@ -82,7 +82,7 @@ func (q *Queries) Admit(ctx context.Context, d engine.Delivery) (context.Context
 func (q *Queries) verify(ctx context.Context, d engine.Delivery) (querySender, error) {
 	proof, err := pki.ParseQueryProof(d.Proof)
 	d.Query.Time = proof.Time
-	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Leaf.Chain) {
+	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Certificate.Chain) {
 		return querySender{chain: &peer.Chain, signed: &d.Query}, nil // mTLS has authenticated the sender
 	}
 
@@ -130,7 +130,7 @@ func (q *Queries) awaitCatchUp(ctx context.Context, contacted bool) (caughtUp bo
 	defer cancel()
 	return q.Self.Await(ctx, core.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
 		if contacted {
-			m.NoteContact(now)
+			m.NoteHeard(now)
 		}
 		return m.CaughtUp(now)
 	}) == nil

@@ -133,14 +133,14 @@ type admissionEntry struct {
 
 // An AdmissionTable holds a limited number of records. It is not safe for concurrent use.
 type AdmissionTable struct {
-	entries []*admissionEntry
-	byChain map[[sha256.Size]byte]*admissionEntry
-	bytes   int
-	since   int64
-	stored  int // records in the file, including superseded ones
-	unsaved bool
-	rewrite bool
-	rulings *pki.Rulings // as of the last Prune
+	entries     []*admissionEntry
+	byChain     map[[sha256.Size]byte]*admissionEntry
+	bytes       int
+	since       int64
+	stored      int // records in the file, including superseded ones
+	unsaved     bool
+	rewrite     bool
+	revocations *pki.Revocations // as of the last Prune
 
 	// Listed holds the IDs in the node's allow lists, which need their evicted admissions to refuse them.
 	Listed []pki.ID
@@ -206,7 +206,7 @@ func (t *AdmissionTable) markUnsaved(e *admissionEntry) {
 func (t *AdmissionTable) trim() {
 	var permanent, standing, evicted, listed, ordered []*admissionEntry
 	for _, e := range t.entries {
-		switch _, err := t.rulings.Judge(e.Chain); {
+		switch _, err := t.revocations.Judge(e.Chain); {
 		case err != nil && slices.Contains(t.Listed, e.id):
 			listed = append(listed, e)
 		case err != nil:
@@ -277,16 +277,16 @@ func byPriority(entries []*admissionEntry, depth int) []*admissionEntry {
 }
 
 // Prune drops the records of memberships that expired long ago.
-func (t *AdmissionTable) Prune(now time.Time, rulings *pki.Rulings) {
-	t.rulings = rulings
+func (t *AdmissionTable) Prune(now time.Time, revocations *pki.Revocations) {
+	t.revocations = revocations
 	longAgo := now.Add(-expiredFor)
 	t.entries = slices.DeleteFunc(t.entries, func(e *admissionEntry) bool {
 		if e.Seen > longAgo.UnixMilli() {
 			return false
 		}
-		ends, err := rulings.Judge(e.Chain)
+		ends, err := revocations.Judge(e.Chain)
 		if err != nil { // an eviction can be undone, so only the expiry without any records counts
-			ends, _ = (*pki.Rulings)(nil).Judge(e.Chain)
+			ends, _ = (*pki.Revocations)(nil).Judge(e.Chain)
 		}
 		if pki.Over(ends, longAgo) == nil {
 			return false

@@ -71,12 +71,12 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 	table.Add(root.admit("laptop", admissionStart))
 	table.Add(root.admit("stolen", admissionStart))
 	table.Listed = []pki.ID{testutil.Identity("stolen").ID()}
-	evictions := []pki.Ruling{{Sealer: root.Chain.Subject(), Node: table.Listed[0], Out: true, Version: 1}}
+	evictions := []pki.Revocation{{Signer: root.Chain.Subject(), Node: table.Listed[0], Out: true, Version: 1}}
 	for i := range MaxAdmissions {
 		id := testutil.Identity(fmt.Sprint("old", i)).ID()
-		evictions = append(evictions, pki.Ruling{Sealer: root.Chain.Subject(), Node: id, Out: true, Version: 1})
+		evictions = append(evictions, pki.Revocation{Signer: root.Chain.Subject(), Node: id, Out: true, Version: 1})
 	}
-	table.Prune(admissionStart, pki.NewRulings(evictions)) // passes the evictions to the table
+	table.Prune(admissionStart, pki.NewRevocations(evictions)) // passes the evictions to the table
 	for i := range MaxAdmissions {
 		table.Add(root.admit(fmt.Sprint("old", i), later))
 		table.Add(admitPod(fmt.Sprint("pod", i), later))

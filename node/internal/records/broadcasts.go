@@ -49,7 +49,7 @@ func (s SignedBroadcast) ID() BroadcastID { return BroadcastID{s.Sender, s.Numbe
 
 // Size returns an upper bound for the broadcast's size in a message, in bytes.
 func (s SignedBroadcast) Size() int {
-	return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64
+	return len(s.Statement.Payload) + pki.SignatureSize + 192*s.Chain.Depth() + 64
 }
 
 // Hash returns the hash of the broadcast's BroadcastID.

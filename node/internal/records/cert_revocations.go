@@ -41,12 +41,12 @@ type CertRevocationTable struct {
 }
 
 type record struct {
-	*view.Contact
+	*view.MemberRecord
 	hash uint64
 }
 
 // CertRevocationHash identifies the revocation in c. It is the same for all member records with that revocation.
-func CertRevocationHash(c *view.Contact) uint64 {
+func CertRevocationHash(c *view.MemberRecord) uint64 {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(c.ID[:len(c.ID):len(c.ID)], c.MinEpoch))
 	return binary.BigEndian.Uint64(sum[:])
 }
@@ -59,12 +59,12 @@ func NewCertRevocationTable() *CertRevocationTable {
 // expired reports whether every certificate that c revokes has expired. An epoch is never lower
 // than the Unix time at which it began, so those certificates were issued before MinEpoch. NotAfter
 // limits the effect of an epoch that is far in the future.
-func expired(c *view.Contact, now time.Time) bool {
+func expired(c *view.MemberRecord, now time.Time) bool {
 	return now.Add(-CertRevocationLife).Unix() > min(int64(min(c.MinEpoch, 1<<62)), c.NotAfter)
 }
 
 // Covers reports whether c revokes nothing beyond what the table already holds.
-func (t *CertRevocationTable) Covers(now time.Time, c *view.Contact) bool {
+func (t *CertRevocationTable) Covers(now time.Time, c *view.MemberRecord) bool {
 	if c.MinEpoch == 0 || expired(c, now) {
 		return true
 	}
@@ -73,7 +73,7 @@ func (t *CertRevocationTable) Covers(now time.Time, c *view.Contact) bool {
 }
 
 // Add stores the revocation in c. It reports false if the table covers it already or is full.
-func (t *CertRevocationTable) Add(now time.Time, c *view.Contact) bool {
+func (t *CertRevocationTable) Add(now time.Time, c *view.MemberRecord) bool {
 	if t.Covers(now, c) {
 		return false
 	}
@@ -109,7 +109,7 @@ func (t *CertRevocationTable) Prune(now time.Time, evicted func(pki.Chain) bool)
 	// Removals make the table less crowded, so that is decided once, before any of them.
 	crowded := t.Crowded()
 	for _, r := range t.records { // the order does not matter
-		if expired(r.Contact, now) || (crowded && evicted(r.Chain)) {
+		if expired(r.MemberRecord, now) || (crowded && evicted(r.Chain)) {
 			t.remove(r)
 		}
 	}
@@ -135,25 +135,25 @@ func (t *CertRevocationTable) Held() []uint64 {
 }
 
 // All returns the records, sorted by ID.
-func (t *CertRevocationTable) All() []*view.Contact {
-	var all []*view.Contact
+func (t *CertRevocationTable) All() []*view.MemberRecord {
+	var all []*view.MemberRecord
 	for _, id := range slices.SortedFunc(maps.Keys(t.records), pki.ID.Compare) {
-		all = append(all, t.records[id].Contact)
+		all = append(all, t.records[id].MemberRecord)
 	}
 	return all
 }
 
 // Missing returns one batch of the records whose hashes are not in held. It picks them at random,
 // so that records that the peer rejects cannot hide the others.
-func (t *CertRevocationTable) Missing(held []uint64, random *rand.Rand) []*view.Contact {
+func (t *CertRevocationTable) Missing(held []uint64, random *rand.Rand) []*view.MemberRecord {
 	known := HashSet(held)
-	missing := slices.DeleteFunc(t.All(), func(c *view.Contact) bool { return known[t.records[c.ID].hash] })
+	missing := slices.DeleteFunc(t.All(), func(c *view.MemberRecord) bool { return known[t.records[c.ID].hash] })
 	random.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	return CertRevocationBatch(missing)
 }
 
 // CertRevocationBatch returns as many of the first records as fit into one message.
-func CertRevocationBatch(list []*view.Contact) []*view.Contact {
+func CertRevocationBatch(list []*view.MemberRecord) []*view.MemberRecord {
 	return Batch(list[:min(len(list), MaxCertRevocationBatch)])
 }
 

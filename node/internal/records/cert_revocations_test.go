@@ -21,10 +21,10 @@ func chainFrom(seed byte) pki.Chain {
 }
 
 // revocation returns a member record with which member i revokes its certificates from before the given time.
-func revocation(i int, at time.Time, chain pki.Chain) *view.Contact {
-	return &view.Contact{
+func revocation(i int, at time.Time, chain pki.Chain) *view.MemberRecord {
+	return &view.MemberRecord{
 		ID: pki.ID{1, byte(i >> 8), byte(i)}, MinEpoch: uint64(at.Unix()), NotAfter: at.Add(72 * time.Hour).Unix(), Chain: chain,
-		Sealed: pki.Envelope{Payload: make([]byte, 1000)},
+		Envelope: pki.Envelope{Payload: make([]byte, 1000)},
 	}
 }
 

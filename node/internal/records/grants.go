@@ -53,7 +53,7 @@ func (s SignedGrant) Hash() uint64 { return s.hash }
 
 // Size returns an upper bound for the grant's size in a message, in bytes.
 func (s SignedGrant) Size() int {
-	return len(s.Statement.Payload) + pki.SealSize + 192*s.SignerChain.Depth() + 64
+	return len(s.Statement.Payload) + pki.SignatureSize + 192*s.SignerChain.Depth() + 64
 }
 
 // Replaces reports whether s is newer than held, which has the same signer and subject or is zero.
@@ -68,7 +68,7 @@ func (s SignedGrant) outdated(now time.Time) bool {
 
 // Evictions is the table of revocation records.
 type Evictions interface {
-	Set() *pki.Rulings
+	Set() *pki.Revocations
 	// Discards reports whether the owner of chain was evicted at the time in version, and has since
 	// been reinstated.
 	Discards(chain pki.Chain, version uint64) bool
@@ -208,7 +208,7 @@ func (t *GrantTable) removeDropped() {
 func (t *GrantTable) byPriority(signers map[pki.Key]SignedGrant, count map[pki.Key]int) []SignedGrant {
 	rank := map[pki.Key]int{}
 	for signer, s := range signers { // the order does not matter
-		if _, err := t.set.rulings.Judge(s.SignerChain); err != nil {
+		if _, err := t.set.revocations.Judge(s.SignerChain); err != nil {
 			rank[signer] = -1
 		}
 	}
@@ -225,7 +225,7 @@ func (t *GrantTable) byPriority(signers map[pki.Key]SignedGrant, count map[pki.K
 // Refresh replaces the set. Call it when the evictions have changed.
 func (t *GrantTable) Refresh() {
 	t.hashes = t.hashes[:0]
-	t.set = &GrantSet{grants: map[grantKey]SignedGrant{}, void: map[pki.Key]GrantReason{}, rulings: t.evictions.Set()}
+	t.set = &GrantSet{grants: map[grantKey]SignedGrant{}, void: map[pki.Key]GrantReason{}, revocations: t.evictions.Set()}
 	for k, s := range t.entries { // the order does not matter
 		if s.Version == 0 {
 			t.set.void[s.Signer] = GrantUnknownFormat

@@ -34,9 +34,9 @@ func grantKeyOf(g pki.Grant) grantKey { return grantKey{g.Signer, g.Chain, g.Tok
 // A GrantSet is an immutable set of grants, together with the evictions that they are evaluated against.
 // A nil *GrantSet has no grants.
 type GrantSet struct {
-	grants  map[grantKey]SignedGrant
-	void    map[pki.Key]GrantReason // the signers whose grants are not all known
-	rulings *pki.Rulings
+	grants      map[grantKey]SignedGrant
+	void        map[pki.Key]GrantReason // the signers whose grants are not all known
+	revocations *pki.Revocations
 }
 
 // IsEmpty reports whether the set has no grants, so that no member holds a role.
@@ -46,8 +46,8 @@ func (s *GrantSet) IsEmpty() bool { return s == nil || len(s.grants) == 0 }
 func (s *GrantSet) IsDropped(signer pki.Key) bool { return s != nil && s.void[signer] == GrantDropped }
 
 // With returns the set for other evictions, and with more grants.
-func (s *GrantSet) With(rulings *pki.Rulings, added ...pki.Grant) *GrantSet {
-	out := &GrantSet{grants: map[grantKey]SignedGrant{}, rulings: rulings}
+func (s *GrantSet) With(revocations *pki.Revocations, added ...pki.Grant) *GrantSet {
+	out := &GrantSet{grants: map[grantKey]SignedGrant{}, revocations: revocations}
 	if s != nil {
 		out.void = s.void
 		maps.Copy(out.grants, s.grants)
@@ -99,8 +99,8 @@ type GrantVerdict struct {
 
 // Of returns the roles of a chain, which are none if it is evicted. It does not consider expiry.
 func (s *GrantSet) Of(c pki.Chain) HeldRoles {
-	if s != nil && !s.rulings.IsEmpty() {
-		if _, err := s.rulings.Judge(c); err != nil {
+	if s != nil && !s.revocations.IsEmpty() {
+		if _, err := s.revocations.Judge(c); err != nil {
 			return HeldRoles{}
 		}
 	}
@@ -153,7 +153,7 @@ func (s *GrantSet) Explain(c pki.Chain) (r HeldRoles, verdicts []GrantVerdict) {
 			return HeldRoles{Roles: r.Roles}, verdicts
 		}
 
-		_, err := s.rulings.Judge(prefix)
+		_, err := s.revocations.Judge(prefix)
 		self := grantSigner{link.Subject, r.MayGrant, err != nil}
 		if g, ok := s.grants[grantKey{signer: self.key, chain: prefix.Hash()}]; ok && s.void[self.key] == "" {
 			v := self.judge(g)

@@ -174,7 +174,7 @@ func TestUnknownFormatVoidsItsSignerAndThoseBelow(t *testing.T) {
 	m := lineage()
 	table := grantsWith(m[1].grants(m[2], 1, HeldRoles{web, web}), m[1].grants(m[3], 1, HeldRoles{web, web}), m[3].grants(m[4], 1, HeldRoles{Roles: web}))
 	// m[2] signs a grant in format 2, which this version cannot read.
-	e := testutil.Must(m[2].Seal(pki.DomainGrant, grantGenesis.Network(), []byte{2}))
+	e := testutil.Must(m[2].Sign(pki.DomainGrant, grantGenesis.Network(), []byte{2}))
 	table.Take(grantNow, []SignedGrant{testutil.Must(OpenGrant(e, m[2].chain, grantGenesis.Network()))}, false)
 	var got []bool
 	for _, x := range m[2:] {

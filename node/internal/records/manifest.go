@@ -25,7 +25,7 @@ const (
 	MaxSerialSet = 32 << 10
 
 	purgeSize  = len(pki.ID{}) + 8
-	headerSize = purgeSize + len(pki.Key{}) + pki.SealSize
+	headerSize = purgeSize + len(pki.Key{}) + pki.SignatureSize
 )
 
 // A ManifestHeader identifies one version of an origin's manifest.
@@ -75,11 +75,11 @@ type Manifest struct {
 // SignManifest returns the identity's manifest. All numbers in live must be below version.
 func SignManifest(identity *pki.Identity, version uint64, live SerialSet) (Manifest, error) {
 	h, set := ManifestHeader{Origin: identity.ID(), Version: version}, live.Encode()
-	signed, err := identity.Seal(pki.DomainManifest, pki.NetworkID{}, payload(h, set))
+	signed, err := identity.Sign(pki.DomainManifest, pki.NetworkID{}, payload(h, set))
 	if err != nil {
 		return Manifest{}, fmt.Errorf("sign manifest: %w", err)
 	}
-	return Manifest{h, live, slices.Concat(h.append(nil), signed.Key[:], signed.Seal, set)}, nil
+	return Manifest{h, live, slices.Concat(h.append(nil), signed.Key[:], signed.Signature, set)}, nil
 }
 
 // PurgeManifest returns a manifest that deletes the origin's samples up to a version.
@@ -118,7 +118,7 @@ func ParseManifest(b []byte) (Manifest, error) {
 		return m, nil
 	}
 	set := b[headerSize:]
-	signed := pki.Envelope{Key: pki.Key(b[purgeSize:]), Payload: payload(h, set), Seal: b[headerSize-pki.SealSize : headerSize]}
+	signed := pki.Envelope{Key: pki.Key(b[purgeSize:]), Payload: payload(h, set), Signature: b[headerSize-pki.SignatureSize : headerSize]}
 	if signed.Key.ID() != h.Origin {
 		return Manifest{}, errors.New("the manifest is not signed by its origin")
 	}

@@ -69,9 +69,9 @@ func TestForgedManifestsAreRejected(t *testing.T) {
 	good := testutil.Must(SignManifest(victim, 100, SerialSet{{3, 9}})).Encoded
 	id := victim.ID()
 	forged := ManifestHeader{Origin: id, Version: 101}
-	signed := testutil.Must(attacker.Seal("g2g/manifest/v1", [32]byte{}, payload(forged, nil)))
+	signed := testutil.Must(attacker.Sign("g2g/manifest/v1", [32]byte{}, payload(forged, nil)))
 	bad := map[string][]byte{
-		"another signer":                slices.Concat(forged.append(nil), signed.Key[:], signed.Seal),
+		"another signer":                slices.Concat(forged.append(nil), signed.Key[:], signed.Signature),
 		"an emptied set":                good[:headerSize],
 		"a truncated header":            good[:headerSize-1],
 		"numbers beyond its version":    testutil.Must(SignManifest(victim, 5, SerialSet{{3, 9}})).Encoded,

@@ -39,7 +39,7 @@ type NominationConfig struct {
 // SignedNomination is a nomination with its signed envelope.
 type SignedNomination struct {
 	pki.Nomination
-	Sealed pki.Envelope
+	Envelope pki.Envelope
 }
 
 // A NominationVersion identifies one version of a nomination.
@@ -150,7 +150,7 @@ func (t *NominationTable) Newer(versions []NominationVersion) (out []SignedNomin
 		if v, ok := held[t.ids[i]]; ok && v >= n.Version {
 			continue
 		}
-		size += len(n.Sealed.Payload) + 128 // with the key, the signature and their framing
+		size += len(n.Envelope.Payload) + 128 // with the key, the signature and their framing
 		if len(out) == MaxNominationBatch || size > maxBatchBytes {
 			break
 		}

@@ -52,7 +52,7 @@ func (t *NominationTable) Nominate(now time.Time, req TokenRequest) (token pki.T
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
-	signed, err := n.Seal(t.cfg.Identity)
+	signed, err := n.Sign(t.cfg.Identity)
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
@@ -153,7 +153,7 @@ func (t *NominationTable) checkEvicted(chain pki.Chain) error {
 		return nil
 	}
 	reason := err.Error()
-	if eviction, ok := errors.AsType[*pki.Eviction](err); ok && eviction.Ruling.Node == chain.Subject().ID() {
+	if eviction, ok := errors.AsType[*pki.Eviction](err); ok && eviction.Revocation.Node == chain.Subject().ID() {
 		reason += "; with a new identity it can join"
 	}
 	return &pki.Refusal{Reason: reason, Proven: true}
@@ -161,7 +161,7 @@ func (t *NominationTable) checkEvicted(chain pki.Chain) error {
 
 // renew signs and stores a new version of one of this node's nominations.
 func (t *NominationTable) renew(n pki.Nomination) error {
-	signed, err := n.Seal(t.cfg.Identity)
+	signed, err := n.Sign(t.cfg.Identity)
 	if err != nil {
 		return err
 	}

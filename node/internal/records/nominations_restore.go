@@ -42,7 +42,7 @@ func (t *NominationTable) revokeIfLost(now time.Time, n SignedNomination) (Signe
 		return n, nil
 	}
 	revoked := finalRevocation(now, n.Nomination)
-	signed, err := revoked.Seal(t.cfg.Identity)
+	signed, err := revoked.Sign(t.cfg.Identity)
 	return SignedNomination{revoked, signed}, err
 }
 

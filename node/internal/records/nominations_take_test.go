@@ -20,7 +20,7 @@ func TestCopiedTokenKeyDoesNotHijackToken(t *testing.T) {
 	token, honest := w.newNomination(issuer.who)
 	copied := honest.Nomination
 	copied.Nominator, copied.Version = mallory.who.Key(), 1<<64-1
-	if acceptor.Take(w.now, []SignedNomination{{copied, testutil.Must(copied.Seal(mallory.who))}}) != 1 {
+	if acceptor.Take(w.now, []SignedNomination{{copied, testutil.Must(copied.Sign(mallory.who))}}) != 1 {
 		t.Fatal("test setup: the attacker's nomination was not accepted")
 	}
 	if n, ok := acceptor.Nomination(token.ID()); ok {

@@ -86,7 +86,7 @@ func (w *world) newNomination(by *pki.Identity) (pki.Token, SignedNomination) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return token, SignedNomination{n, testutil.Must(n.Seal(by))}
+	return token, SignedNomination{n, testutil.Must(n.Sign(by))}
 }
 
 // nominationsBy returns count nominations by one member.
@@ -118,12 +118,12 @@ func (w *world) claim(token pki.Token, joiner string, mode pki.Mode) pki.Claim {
 func (w *world) signClaim(token pki.Token, joiner *pki.Identity, b pki.Binding) pki.Claim {
 	w.t.Helper()
 	b.Joiner = joiner.ID()
-	tokenSeal, identitySeal, err := token.Claim(joiner, b)
+	tokenSignature, identitySignature, err := token.Claim(joiner, b)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return pki.Claim{
-		Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: joiner.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal,
+		Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: joiner.Key(), TokenSignature: tokenSignature, IdentitySignature: identitySignature,
 	}
 }
 
@@ -177,8 +177,8 @@ func TestRefusals(t *testing.T) {
 		t.Fatalf("Revoke: got changed = %t, %v; want true", changed, err)
 	}
 	brokenToken, brokenIdentity := w.claim(token, "x", pki.Server), w.claim(token, "x", pki.Server)
-	brokenToken.TokenSeal[0] ^= 1
-	brokenIdentity.IdentitySeal[0] ^= 1
+	brokenToken.TokenSignature[0] ^= 1
+	brokenIdentity.IdentitySignature[0] ^= 1
 	a.Changes() // discard the changes of the setup
 	hash := a.Hash()
 	for _, c := range []struct {
@@ -325,13 +325,13 @@ func TestAnswersAreBoundedInBytes(t *testing.T) {
 		for k := range pki.MaxUsers {
 			n.Users = append(n.Users, pki.TokenUse{Joiner: pki.ID{byte(k)}})
 		}
-		n.Sealed = testutil.Must(n.Seal(members[1].who))
+		n.Envelope = testutil.Must(n.Sign(members[1].who))
 	}
 	a.Take(w.now, list)
 	size := 0
 	batch := a.Newer(nil)
 	for _, n := range batch {
-		size += len(n.Sealed.Payload) + len(n.Sealed.Key) + len(n.Sealed.Seal)
+		size += len(n.Envelope.Payload) + len(n.Envelope.Key) + len(n.Envelope.Signature)
 	}
 	if size > 48<<10 || len(batch) < MaxNominationBatch/2 {
 		t.Errorf("got %d nominations of %d bytes, want at least MaxBatch/2 in at most 48 KiB", len(batch), size)

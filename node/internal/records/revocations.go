@@ -24,20 +24,20 @@ const (
 
 // SignedRevocation is a revocation record with its signed envelope and its signer's chain.
 type SignedRevocation struct {
-	pki.Ruling
+	pki.Revocation
 	Statement pki.Envelope
 	Chain     pki.Chain // zero for the founder key
 }
 
 // Hash identifies the record. It excludes the signature, so the signer cannot vary it.
 func (s SignedRevocation) Hash() uint64 {
-	sum := sha256.Sum256(append(s.Sealer[:], s.Statement.Payload...))
+	sum := sha256.Sum256(append(s.Signer[:], s.Statement.Payload...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
 // Size returns an upper bound for the record's size in a message, in bytes.
 func (s SignedRevocation) Size() int {
-	return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64
+	return len(s.Statement.Payload) + pki.SignatureSize + 192*s.Chain.Depth() + 64
 }
 
 // A revocationKey identifies the records of one signer about one subject. A table holds one record per key.
@@ -47,7 +47,7 @@ type revocationKey struct {
 	token  pki.TokenID
 }
 
-func revocationKeyOf(r pki.Ruling) revocationKey { return revocationKey{r.Sealer, r.Node, r.Token} }
+func revocationKeyOf(r pki.Revocation) revocationKey { return revocationKey{r.Signer, r.Node, r.Token} }
 
 // A revocationEntry is a record with its hash.
 type revocationEntry struct {
@@ -69,7 +69,7 @@ type RevocationTable struct {
 	bytes   int
 	hashes  []uint64 // of the entries, ascending
 	hash    uint64
-	set     *pki.Rulings
+	set     *pki.Revocations
 	pushes  PushLimit
 }
 
@@ -87,8 +87,8 @@ func NewRevocationTable(self pki.Key, saved []SignedRevocation) *RevocationTable
 // expired long ago, that a reinstatement discards, or that do not fit.
 func (t *RevocationTable) Take(now time.Time, list []SignedRevocation) (taken []SignedRevocation) {
 	wanted := func(s SignedRevocation) bool {
-		held, known := t.entries[revocationKeyOf(s.Ruling)]
-		return !outdatedRevocation(s.Ruling, now) && (!known || newer(s, held.SignedRevocation)) && !t.discarded(s)
+		held, known := t.entries[revocationKeyOf(s.Revocation)]
+		return !outdatedRevocation(s.Revocation, now) && (!known || newer(s, held.SignedRevocation)) && !t.discarded(s)
 	}
 
 	ranking := victims{batch: lists.Filter(list, wanted)}
@@ -130,7 +130,7 @@ func (t *RevocationTable) Displaces(now time.Time, list []SignedRevocation) (dro
 	trial := &RevocationTable{Limit: t.Limit, entries: maps.Clone(t.entries), bytes: t.bytes, set: t.set}
 	fits := len(trial.Take(now, list)) == len(list)
 	for _, e := range t.sorted() {
-		if _, held := trial.entries[revocationKeyOf(e.Ruling)]; !held && !trial.discarded(e.SignedRevocation) {
+		if _, held := trial.entries[revocationKeyOf(e.Revocation)]; !held && !trial.discarded(e.SignedRevocation) {
 			_, signerEviction := trial.set.Judge(e.Chain)
 			dropped = append(dropped, e.SignedRevocation)
 			fits = fits && signerEviction != nil
@@ -177,7 +177,7 @@ func newer(candidate, held SignedRevocation) bool {
 // put stores s in place of any record with the same key. It checks no limit, and the caller must
 // call changed afterward.
 func (t *RevocationTable) put(s SignedRevocation) {
-	k := revocationKeyOf(s.Ruling)
+	k := revocationKeyOf(s.Revocation)
 	t.drop(k)
 	t.entries[k] = revocationEntry{s, s.Hash()}
 	t.bytes += s.Size()
@@ -194,8 +194,8 @@ func (t *RevocationTable) drop(k revocationKey) {
 // victims ranks the records of a full table while it takes one batch.
 type victims struct {
 	batch []SignedRevocation
-	set   *pki.Rulings // with the batch, so that the eviction of a signer displaces that signer's records
-	list  []victim     // in reverse order of removal
+	set   *pki.Revocations // with the batch, so that the eviction of a signer displaces that signer's records
+	list  []victim         // in reverse order of removal
 }
 
 // A victim is a stored record that may be dropped, with its priority for removal; see RevocationTable.rank.
@@ -222,7 +222,7 @@ func (t *RevocationTable) makeSpace(s SignedRevocation, ranking *victims) bool {
 	// count and bytes describe the table as it would be with s in it.
 	count := len(t.entries) + 1
 	bytes := t.bytes + s.Size()
-	if old, ok := t.entries[revocationKeyOf(s.Ruling)]; ok {
+	if old, ok := t.entries[revocationKeyOf(s.Revocation)]; ok {
 		count--
 		bytes -= old.Size()
 	}
@@ -245,7 +245,7 @@ func (t *RevocationTable) makeSpace(s SignedRevocation, ranking *victims) bool {
 		if !v.yieldsTo(s, t.rank(ranking.set, s)) {
 			return false
 		}
-		if held, ok := t.entries[v.revocationKey]; !ok || held.hash != v.hash || v.revocationKey == revocationKeyOf(s.Ruling) {
+		if held, ok := t.entries[v.revocationKey]; !ok || held.hash != v.hash || v.revocationKey == revocationKeyOf(s.Revocation) {
 			continue // already replaced, or about to be replaced by s
 		}
 
@@ -266,7 +266,7 @@ func (t *RevocationTable) makeSpace(s SignedRevocation, ranking *victims) bool {
 func (t *RevocationTable) rankAll(ranking *victims) {
 	withBatch := &RevocationTable{entries: maps.Clone(t.entries)}
 	for _, s := range ranking.batch {
-		if newer(s, withBatch.entries[revocationKeyOf(s.Ruling)].SignedRevocation) {
+		if newer(s, withBatch.entries[revocationKeyOf(s.Revocation)].SignedRevocation) {
 			withBatch.put(s)
 		}
 	}
@@ -283,9 +283,9 @@ func (t *RevocationTable) rankAll(ranking *victims) {
 // rank returns a record's priority for removal. A higher rank is dropped first. This node's own
 // records rank lowest, and those of signers that are evicted according to set rank highest.
 // Otherwise, a deeper signer means a higher rank.
-func (t *RevocationTable) rank(set *pki.Rulings, s SignedRevocation) int {
+func (t *RevocationTable) rank(set *pki.Revocations, s SignedRevocation) int {
 	switch _, signerEviction := set.Judge(s.Chain); {
-	case s.Sealer == t.self:
+	case s.Signer == t.self:
 		return -1
 	case signerEviction != nil && s.Mode != 0 && !s.Out: // it announces a standing token, which the eviction may have exempted
 		return pki.MaxDepth
@@ -298,17 +298,17 @@ func (t *RevocationTable) rank(set *pki.Rulings, s SignedRevocation) int {
 // changed recomputes the fields that derive from the entries.
 func (t *RevocationTable) changed() {
 	t.hashes = t.hashes[:0]
-	list := make([]pki.Ruling, 0, len(t.entries))
+	list := make([]pki.Revocation, 0, len(t.entries))
 	for _, s := range t.entries { // the order does not matter
 		t.hashes = append(t.hashes, s.hash)
-		list = append(list, s.Ruling)
+		list = append(list, s.Revocation)
 	}
 	slices.Sort(t.hashes)
-	t.set, t.hash = pki.NewRulings(list), Hash(t.hashes)
+	t.set, t.hash = pki.NewRevocations(list), Hash(t.hashes)
 }
 
 // Set returns the immutable set against which chains are checked.
-func (t *RevocationTable) Set() *pki.Rulings { return t.set }
+func (t *RevocationTable) Set() *pki.Revocations { return t.set }
 
 // Hash identifies the table's content. It is 0 for an empty table.
 func (t *RevocationTable) Hash() uint64 { return t.hash }
@@ -342,9 +342,9 @@ func (t *RevocationTable) sorted() []revocationEntry {
 }
 
 // Held returns a signer's record for the same subject as about, if there is one.
-func (t *RevocationTable) Held(signer pki.Key, about pki.Ruling) (pki.Ruling, bool) {
+func (t *RevocationTable) Held(signer pki.Key, about pki.Revocation) (pki.Revocation, bool) {
 	s, ok := t.entries[revocationKey{signer, about.Node, about.Token}]
-	return s.Ruling, ok
+	return s.Revocation, ok
 }
 
 // Spreads reports whether a signer's new record may be pushed to peers, and counts it against that
@@ -354,7 +354,7 @@ func (t *RevocationTable) Spreads(now time.Time, signer pki.Key) bool {
 }
 
 // outdatedRevocation reports whether a record expired more than revocationKeptFor ago. One with no Until never expires.
-func outdatedRevocation(r pki.Ruling, now time.Time) bool {
+func outdatedRevocation(r pki.Revocation, now time.Time) bool {
 	return r.Until != 0 && now.Add(-revocationKeptFor).Unix() > r.Until
 }
 
@@ -362,7 +362,7 @@ func outdatedRevocation(r pki.Ruling, now time.Time) bool {
 func (t *RevocationTable) Forget(now time.Time) bool {
 	before := len(t.entries)
 	for k, s := range t.entries { // the order does not matter
-		if outdatedRevocation(s.Ruling, now) {
+		if outdatedRevocation(s.Revocation, now) {
 			t.drop(k)
 		}
 	}

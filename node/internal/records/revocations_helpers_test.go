@@ -44,19 +44,19 @@ func (s revocationSigner) admit(name string) revocationSigner {
 
 // issue returns r as a record from s. It omits the signature, which package wire verifies before a
 // record reaches the table.
-func (s revocationSigner) issue(r pki.Ruling) SignedRevocation {
-	r.Sealer = s.Key()
-	return SignedRevocation{Ruling: r, Statement: pki.Envelope{Key: s.Key(), Payload: r.Payload()}, Chain: s.chain}
+func (s revocationSigner) issue(r pki.Revocation) SignedRevocation {
+	r.Signer = s.Key()
+	return SignedRevocation{Revocation: r, Statement: pki.Envelope{Key: s.Key(), Payload: r.Payload()}, Chain: s.chain}
 }
 
 // evict returns a record by s that evicts the node id.
 func (s revocationSigner) evict(id pki.ID, version uint64) SignedRevocation {
-	return s.issue(pki.Ruling{Node: id, Version: version, Out: true})
+	return s.issue(pki.Revocation{Node: id, Version: version, Out: true})
 }
 
 // undo returns a record by s that withdraws its eviction of the node id.
 func (s revocationSigner) undo(id pki.ID, version uint64) SignedRevocation {
-	return s.issue(pki.Ruling{Node: id, Version: version})
+	return s.issue(pki.Revocation{Node: id, Version: version})
 }
 
 // flood returns evictions of nodeID(0) to nodeID(n-1), each padded with the given number of pins.
@@ -64,7 +64,7 @@ func (s revocationSigner) flood(n, pins int) []SignedRevocation {
 	list := make([]SignedRevocation, n)
 	kept := make([]pki.ChainPin, pins)
 	for i := range list {
-		list[i] = s.issue(pki.Ruling{Node: nodeID(i), Version: 1, Out: true, Kept: kept})
+		list[i] = s.issue(pki.Revocation{Node: nodeID(i), Version: 1, Out: true, Kept: kept})
 	}
 	return list
 }
@@ -90,7 +90,7 @@ func accepts(table *RevocationTable, s SignedRevocation) bool {
 
 // holds reports whether the table stores exactly this record.
 func holds(table *RevocationTable, s SignedRevocation) bool {
-	r, ok := table.Held(s.Sealer, s.Ruling)
+	r, ok := table.Held(s.Signer, s.Revocation)
 	return ok && bytes.Equal(r.Payload(), s.Payload())
 }
 

@@ -83,7 +83,7 @@ func TestFullTableAcceptsUpdates(t *testing.T) {
 	for _, pins := range []int{0, pki.MaxKept} {
 		flood := child.flood(MaxRevocations, pins)
 		table := revocationsWith(flood...)
-		update := flood[0].Ruling
+		update := flood[0].Revocation
 		update.Version++
 		if !accepts(table, child.issue(update)) {
 			t.Errorf("%d pins: an update of the same size was rejected", pins)
@@ -114,7 +114,7 @@ func TestUpdateWithinABatchKeepsItsOwnPriority(t *testing.T) {
 func TestSizeCoversPayloadSignatureAndChain(t *testing.T) {
 	for s := revocationRoot; ; s = s.admit(fmt.Sprint("depth ", s.chain.Depth())) {
 		record := s.flood(1, pki.MaxKept)[0]
-		content := len(record.Payload()) + len(record.Sealer) + pki.SealSize + len(s.chain.Bytes())
+		content := len(record.Payload()) + len(record.Signer) + pki.SignatureSize + len(s.chain.Bytes())
 		if size := record.Size(); size < content || size > MaxRevocationBatchBytes {
 			t.Errorf("depth %d: Size() = %d, want %d to %d", s.chain.Depth(), size, content, MaxRevocationBatchBytes)
 		}
@@ -171,13 +171,13 @@ func TestUpdateWithAShorterChainKeepsTheByteLimit(t *testing.T) {
 	table := revocationsWith(slices.Concat(grandchild.flood(1, 150), revocationRoot.flood(800, pki.MaxKept))...)
 	// Fill the remaining bytes with ever smaller records, until not even the smallest fits.
 	for i := MaxRevocations; table.bytes+revocationRoot.evict(nodeID(i), 1).Size() <= MaxRevocationBytes; i++ {
-		table.put(revocationRoot.issue(pki.Ruling{Node: nodeID(i), Version: 1, Kept: make([]pki.ChainPin, min(100, (MaxRevocationBytes-table.bytes)/200))}))
+		table.put(revocationRoot.issue(pki.Revocation{Node: nodeID(i), Version: 1, Kept: make([]pki.ChainPin, min(100, (MaxRevocationBytes-table.bytes)/200))}))
 	}
 	table.changed()
 	checkInvariants(t, table)
 
 	// The update is larger than grandchild's original record. checkInvariants checks the byte limit.
-	update := pki.Ruling{Node: nodeID(0), Version: 2, Out: true, Kept: make([]pki.ChainPin, pki.MaxKept)}
+	update := pki.Revocation{Node: nodeID(0), Version: 2, Out: true, Kept: make([]pki.ChainPin, pki.MaxKept)}
 	table.Take(revocationNow, []SignedRevocation{revocationRoot.admit("grandchild").issue(update)})
 	checkInvariants(t, table)
 }
@@ -203,7 +203,7 @@ func TestEvictionDisplacesTheRecordsOfItsSubject(t *testing.T) {
 // A replayed eviction that its signer has since withdrawn must not lower the priority of its subject's records. Otherwise,
 // the deeper grandchild's record would displace one of sibling's.
 func TestReplayedEvictionDisplacesNothing(t *testing.T) {
-	table := revocationsWith(append(sibling.flood(7, 0), revocationRoot.issue(pki.Ruling{Node: sibling.ID(), Version: 2}))...)
+	table := revocationsWith(append(sibling.flood(7, 0), revocationRoot.issue(pki.Revocation{Node: sibling.ID(), Version: 2}))...)
 	table.Limit = 8 // the table is full
 	if taken := table.Take(revocationNow, []SignedRevocation{revocationRoot.evict(sibling.ID(), 1), grandchild.evict(nodeID(0), 1)}); len(taken) > 0 {
 		t.Errorf("took %d records, want 0", len(taken))
@@ -214,7 +214,7 @@ func TestReplayedEvictionDisplacesNothing(t *testing.T) {
 func TestTablesFullOfEvictedSignersConverge(t *testing.T) {
 	old := sibling.flood(13, 0)
 	eviction := revocationRoot.evict(sibling.ID(), 1)
-	announcement := sibling.issue(pki.Ruling{Token: pki.TokenID{1}, Mode: pki.Server, Version: 1})
+	announcement := sibling.issue(pki.Revocation{Token: pki.TokenID{1}, Mode: pki.Server, Version: 1})
 	// Each table holds the eviction and 7 different records of the evicted sibling. Only a has the standing token's.
 	a, b := revocationsWith(append(old[:6:6], announcement, eviction)...), revocationsWith(append(old[6:], eviction)...)
 	a.Limit, b.Limit = 8, 8

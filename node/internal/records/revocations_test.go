@@ -13,7 +13,7 @@ import (
 // randomRecords draws from few signers, subjects and versions, so that conflicts are common.
 func randomRecords(random *rand.Rand, n int) []SignedRevocation {
 	signers := []revocationSigner{revocationFounder, revocationRoot, child, sibling}
-	subjects := []pki.Ruling{{Node: child.ID()}, {Node: self.ID()}, {Token: pki.TokenID{1}}, {Token: pki.TokenID{2}}}
+	subjects := []pki.Revocation{{Node: child.ID()}, {Node: self.ID()}, {Token: pki.TokenID{1}}, {Token: pki.TokenID{2}}}
 	list := make([]SignedRevocation, n)
 	for i := range list {
 		r := subjects[random.IntN(len(subjects))]
@@ -35,15 +35,15 @@ func TestTablesConvergeInAnyOrder(t *testing.T) {
 			want := revocationsWith(list...)
 			// No record in the list may beat the one that the table kept for its signer and subject.
 			for _, s := range list {
-				r, ok := want.Held(s.Sealer, s.Ruling)
-				winner := SignedRevocation{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}}
+				r, ok := want.Held(s.Signer, s.Revocation)
+				winner := SignedRevocation{Revocation: r, Statement: pki.Envelope{Payload: r.Payload()}}
 				switch {
-				case !ok || r.Sealer != s.Sealer || r.Node != s.Node || r.Token != s.Token:
-					t.Fatalf("no record for the signer and subject of %+v", s.Ruling)
+				case !ok || r.Signer != s.Signer || r.Node != s.Node || r.Token != s.Token:
+					t.Fatalf("no record for the signer and subject of %+v", s.Revocation)
 				case s.Version > r.Version,
 					s.Version == r.Version && s.Out && !r.Out,
 					s.Version == r.Version && s.Out == r.Out && s.Hash() < winner.Hash():
-					t.Fatalf("table kept %+v instead of %+v", r, s.Ruling)
+					t.Fatalf("table kept %+v instead of %+v", r, s.Revocation)
 				}
 			}
 
@@ -119,7 +119,7 @@ func TestSnapshotsSurviveUpdates(t *testing.T) {
 // A record stays in force for revocationKeptFor after it expires, and is then dropped and not accepted again. A record without an
 // expiry is never dropped.
 func TestExpiredRecordsAreKeptForAGracePeriod(t *testing.T) {
-	expiring := revocationRoot.issue(pki.Ruling{Node: child.ID(), Version: 1, Out: true, Until: revocationNow.Unix()})
+	expiring := revocationRoot.issue(pki.Revocation{Node: child.ID(), Version: 1, Out: true, Until: revocationNow.Unix()})
 	table := revocationsWith(expiring, revocationRoot.evict(sibling.ID(), 1))
 	if table.Forget(revocationNow.Add(revocationKeptFor)) || !isEvicted(table, child) {
 		t.Error("record was dropped within the grace period")
@@ -179,9 +179,9 @@ func TestReinstatementDiscardsItsPeriod(t *testing.T) {
 	// vouch reinstates child, which was evicted from second 10 to second 20. A record's version is the time of its signing
 	// in milliseconds, so the period covers versions 10,000 to 19,999.
 	vouch := func(by revocationSigner) SignedRevocation {
-		return by.issue(pki.Ruling{Node: child.ID(), Joins: 10, Version: 20_000})
+		return by.issue(pki.Revocation{Node: child.ID(), Joins: 10, Version: 20_000})
 	}
-	announce := child.issue(pki.Ruling{Token: pki.TokenID{1}, Version: 15_000})
+	announce := child.issue(pki.Revocation{Token: pki.TokenID{1}, Version: 15_000})
 	for _, c := range []struct {
 		vouch, record SignedRevocation
 		kept          bool
@@ -201,7 +201,7 @@ func TestReinstatementDiscardsItsPeriod(t *testing.T) {
 			table.Take(revocationNow, order[1:])
 			if holds(table, c.record) != c.kept || table.Hash() != revocationsWith(order...).Hash() {
 				t.Errorf("%+v after %+v: want kept = %t and the same table as from one batch",
-					order[1].Ruling, order[0].Ruling, c.kept)
+					order[1].Revocation, order[0].Revocation, c.kept)
 			}
 		}
 	}

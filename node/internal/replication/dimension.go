@@ -26,7 +26,7 @@ func (r *Replicator) checkDimensions(now time.Time, machine *gossip.Machine) {
 	switch {
 	case len(peers) == 0 && watch.warned:
 		watch.warned = false
-		r.Events.Emit(gossip.Notice{Kind: gossip.KindDimension, Severity: gossip.Info,
+		r.Events.Emit(gossip.Event{Kind: gossip.KindDimension, Severity: gossip.Info,
 			Detail: "no alive peer has data of another dimension"})
 	case len(peers) > 0 && watch.seen && !watch.warned && !now.Before(watch.next):
 		watch.warned, watch.next = true, now.Add(DimensionSpacing)
@@ -36,7 +36,7 @@ func (r *Replicator) checkDimensions(now time.Time, machine *gossip.Machine) {
 		if len(peers) > 1 {
 			detail += fmt.Sprintf(" (%d peers differ; g2g doctor lists them)", len(peers))
 		}
-		r.Events.Emit(gossip.Notice{Kind: gossip.KindDimension, Severity: gossip.Warning, Peer: peer.ID, Name: peer.Name,
+		r.Events.Emit(gossip.Event{Kind: gossip.KindDimension, Severity: gossip.Warning, Peer: peer.ID, Name: peer.Name,
 			Detail: detail})
 	}
 	watch.seen = len(peers) > 0

@@ -294,7 +294,7 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 	now := time.Now()
 	if _, bad := errors.AsType[badItems](err); bad {
 		f.chooser.Misbehaved(now, from)
-		f.report(now, gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
+		f.report(now, gossip.Event{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
 			Detail: fmt.Sprintf("rejected data from this peer: %v", err)})
 		return 0
 	}
@@ -323,7 +323,7 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 }
 
 // report emits an event, unless one of its kind was emitted recently. It reports whether it did.
-func (f *fetcher) report(now time.Time, event gossip.Notice) bool {
+func (f *fetcher) report(now time.Time, event gossip.Event) bool {
 	if now.Sub(f.reported[event.Kind]) < reportEvery {
 		return false
 	}

@@ -73,7 +73,7 @@ func (p *Publisher) inLoop(ctx context.Context, publish core.Operation) error {
 		return fmt.Errorf("publish signature: %w", err)
 	}
 	return core.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, machine *gossip.Machine) error {
-		if machine.Contact().Left {
+		if machine.MemberRecord().Left {
 			return fmt.Errorf("publish signature: %w", core.ErrStopped)
 		}
 		return publish(now, machine)
@@ -133,20 +133,20 @@ func (p *Publisher) ScanSamples() {
 func (p *Publisher) recordScan(err error) {
 	if err == nil {
 		if p.failure.Swap(nil) != nil {
-			p.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info, Detail: "the samples are readable again"})
+			p.Events.Emit(gossip.Event{Kind: gossip.KindDisk, Severity: gossip.Info, Detail: "the samples are readable again"})
 		}
 		return
 	}
 	why := err.Error()
 	if last := p.failure.Swap(&err); last == nil || (*last).Error() != why {
-		p.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: "cannot publish heartbeats: " + why})
+		p.Events.Emit(gossip.Event{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: "cannot publish heartbeats: " + why})
 	}
 }
 
 // Describe adds to a snapshot why the samples cannot be read.
-func (p *Publisher) Describe(picture *core.Picture) {
+func (p *Publisher) Describe(snapshot *core.Snapshot) {
 	if err := p.failure.Load(); err != nil {
-		picture.DataError, picture.DataAdvice = store.SplitRemedy(*err)
+		snapshot.DataError, snapshot.DataAdvice = store.SplitRemedy(*err)
 	}
 }
 
@@ -188,8 +188,8 @@ func (p *Publisher) Show(ctx context.Context, id pki.ID) (core.SignatureStatus, 
 // signature from gossip. It does not store the response.
 func signatureOf(ctx context.Context, m *core.Member, peer gossip.Peer, own signature.Signature) core.SignatureStatus {
 	shown := core.SignatureStatus{
-		ID: peer.ID, Name: peer.Name, Sequence: peer.BeatSequence, Age: peer.Age,
-		Distance: peer.Distance, Comparable: peer.Comparable,
+		ID: peer.ID, Name: peer.Name, Sequence: peer.HeartbeatSequence, Age: peer.Age,
+		Divergence: peer.Divergence, Comparable: peer.Comparable,
 	}
 	if peer.Summary != nil {
 		shown.Signature, shown.Published = peer.Summary.Signature, true
@@ -199,7 +199,7 @@ func signatureOf(ctx context.Context, m *core.Member, peer gossip.Peer, own sign
 		return shown
 	}
 	shown.Signature, shown.Published = full.Signature, true
-	shown.Distance, shown.Comparable = signature.Distance(own, full.Signature)
+	shown.Divergence, shown.Comparable = signature.Divergence(own, full.Signature)
 	return shown
 }
 

@@ -37,7 +37,7 @@ func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, coun
 			return err
 		}
 		machine.Hold(hash)
-		sequence = machine.Beat(now).Sequence
+		sequence = machine.Heartbeat(now).Sequence
 		return nil
 	})
 	return sequence, err
@@ -49,7 +49,7 @@ func (p *Publisher) publishOrWait(now time.Time, machine *gossip.Machine, s sign
 	_, err := machine.Publish(now, s)
 	switch {
 	case errors.Is(err, gossip.ErrHasty):
-		p.waiting = &publication{signature: s, due: now.Add(gossip.PublishSpacing - machine.Beat(now).Age)}
+		p.waiting = &publication{signature: s, due: now.Add(gossip.PublishSpacing - machine.Heartbeat(now).Age)}
 	case err != nil:
 		return err
 	default:

@@ -120,7 +120,7 @@ func (r *Replicator) knownHolders(ctx context.Context) (known lastView, isServer
 
 	// This fails only after a fatal error, when the node can call no member either.
 	_ = r.Loop.DoWhenFree(context.WithoutCancel(ctx), func(now time.Time, m *gossip.Machine) {
-		isServer = m != nil && m.Evicted(now) == "" && r.Self.Contact().Mode == pki.Server
+		isServer = m != nil && m.Evicted(now) == "" && r.Self.MemberRecord().Mode == pki.Server
 		if isServer {
 			known.holders = m.SampleHolders()
 			known.expectsMore = !r.Life.Settled.Reached() && slices.ContainsFunc(m.Expected(now), admitsServer)

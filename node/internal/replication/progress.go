@@ -29,9 +29,9 @@ func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfer
 		f.began, f.items = now, 0
 		sum := 0.0
 		for _, c := range candidates {
-			sum += c.Distance
+			sum += c.Divergence
 		}
-		f.announced = f.report(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
+		f.announced = f.report(now, gossip.Event{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
 			"fetching missing data from peers (mean divergence %.3f)", sum/float64(max(1, len(candidates))))})
 	}
 	f.items, f.latest = f.items+fresh, now
@@ -50,7 +50,7 @@ func (f *fetcher) checkQuiet(now time.Time, candidates []transfers.Candidate) {
 		if f.Dir.Samples().Usage().Partial {
 			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples", f.Dir.Samples().Capacity())
 		}
-		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
+		f.Events.Emit(gossip.Event{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
 	}
 	f.began = time.Time{}
 }

@@ -61,7 +61,7 @@ type Config struct {
 type Replicator struct {
 	Config
 	in, out    budget
-	expected   atomic.Uint64  // see core.Picture.DataExpected
+	expected   atomic.Uint64  // see core.Snapshot.DataExpected
 	accepted   sync.WaitGroup // the running calls to Items.Accepted
 	dimensions dimensionWatch
 
@@ -99,7 +99,7 @@ func New(cfg Config) *Replicator {
 func (r *Replicator) Hooks() core.Hooks { return core.Hooks{Periodic: r.checkDimensions} }
 
 // Describe adds the rates, the progress and any shortfall of replication to a snapshot.
-func (r *Replicator) Describe(p *core.Picture) {
+func (r *Replicator) Describe(p *core.Snapshot) {
 	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
 	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
 	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()

@@ -64,7 +64,7 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 func listenerOf(file *os.File, key, dir string) (net.Listener, error) {
 	defer file.Close()
 	l, err := net.FileListener(file)
-	switch path := (config.Passage{Address: key}).Socket(); {
+	switch path := (config.Rule{Address: key}).Socket(); {
 	case err != nil:
 		return nil, err
 	case key == sockets.AdminKey:

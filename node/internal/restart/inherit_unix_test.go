@@ -37,7 +37,7 @@ func TestInheritKeepsOnlyConfiguredListeners(t *testing.T) {
 	keptPath, removedPath := filepath.Join(dir, "kept"), filepath.Join(dir, "removed")
 	var cfg config.Config
 	cfg.Gossip.Listen = anyPort
-	cfg.Forwards = []config.Passage{{Service: "kept", Address: anyPort, Allow: config.Allow("*")}, {Service: "kept", Address: "unix:" + keptPath, Allow: config.Allow("*")}}
+	cfg.Forwards = []config.Rule{{Service: "kept", Address: anyPort, Allow: config.Allow("*")}, {Service: "kept", Address: "unix:" + keptPath, Allow: config.Allow("*")}}
 
 	var previous sockets.Handover
 	addresses, wanted := map[string]net.Addr{}, map[string]bool{}

@@ -33,7 +33,7 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 	}
 	r.state.Reach = reach
 	r.state.Edges = edges
-	envelope := func(record *view.Contact) pki.Envelope { return record.Sealed }
+	envelope := func(record *view.MemberRecord) pki.Envelope { return record.Envelope }
 	r.state.Relays = lists.Map(reach.Relays, envelope)
 	r.state.Servers = lists.Map(reach.Servers, envelope)
 }
@@ -62,9 +62,9 @@ func (in Inheritance) Restore(saved *gossip.Saved, gate *wire.Gate) {
 }
 
 // verified returns the member records that still verify.
-func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.Contact) {
-	for _, sealed := range envelopes {
-		if record, err := gate.Contact(time.Now(), wire.Envelope(sealed)); err == nil {
+func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.MemberRecord) {
+	for _, signed := range envelopes {
+		if record, err := gate.MemberRecord(time.Now(), wire.Envelope(signed)); err == nil {
 			records = append(records, record)
 		}
 	}

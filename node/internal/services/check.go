@@ -28,7 +28,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		_ = s.Self.AwaitRoles(ctx) // the result reports ctx's error
 	}
 
-	var p core.Picture
+	var p core.Snapshot
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
 	isOtherService := func(r core.RuleStatus) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
@@ -43,11 +43,11 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		forwards = proxies
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
-		temporary := config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service), Allow: config.Allow(config.AnyMember)}
-		forwards = []core.RuleStatus{{Passage: temporary}}
+		temporary := config.Rule{Service: service, Protocol: s.offeredProtocol(ctx, service), Allow: config.Allow(config.AnyMember)}
+		forwards = []core.RuleStatus{{Rule: temporary}}
 	}
 
-	if slices.ContainsFunc(forwards, func(f core.RuleStatus) bool { return forMembers(f.Passage) }) {
+	if slices.ContainsFunc(forwards, func(f core.RuleStatus) bool { return forMembers(f.Rule) }) {
 		s.refreshMembers(ctx)
 	}
 
@@ -70,9 +70,9 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	for i, f := range forwards {
 		start(func() {
-			checks := s.Forwards.Check(ctx, f.Passage)
+			checks := s.Forwards.Check(ctx, f.Rule)
 			if service != "" { // a check of all rules becomes findings, which a stray call must not cause
-				checks = slices.Concat(s.Forwards.CheckUsage(f.Passage), checks, s.Forwards.Refusals(f.Passage))
+				checks = slices.Concat(s.Forwards.CheckUsage(f.Rule), checks, s.Forwards.Refusals(f.Rule))
 			}
 			forwards[i].Checks = &checks
 		})
@@ -91,7 +91,7 @@ func proxiesFor(forwards []core.RuleStatus, service string) (proxies []core.Rule
 			continue
 		}
 		f.Service = service + tags
-		if _, err := config.Forward.Check(f.Passage); err == nil {
+		if _, err := config.Forward.Check(f.Rule); err == nil {
 			proxies = append(proxies, f)
 		}
 	}
@@ -108,7 +108,7 @@ func (s *Services) allowsAProvider(f core.RuleStatus) bool {
 func (s *Services) offeredProtocol(ctx context.Context, selector string) string {
 	filter := upstream.ForService(selector, config.Allow(config.AnyMember))
 	for _, peer := range s.peers(ctx) {
-		p := upstream.PlaceOf(peer.Contact)
+		p := upstream.PlaceOf(peer.MemberRecord)
 		if protocol := upstream.OfferProtocol(filter.Offer(p)); filter.Selects(p) && protocol != config.ProtocolGRPC {
 			return protocol
 		}

@@ -61,7 +61,7 @@ func (s *Services) addListener(
 		return nil, core.ErrStopped
 	case member != nil && !member.Listening():
 		return nil, errClientMode
-	case slices.Contains(s.Own(), addr.Service) || slices.ContainsFunc(routes, func(r config.Passage) bool { return r.Service == addr.Service }):
+	case slices.Contains(s.Own(), addr.Service) || slices.ContainsFunc(routes, func(r config.Rule) bool { return r.Service == addr.Service }):
 		return nil, core.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
 	}
 

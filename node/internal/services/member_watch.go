@@ -244,7 +244,7 @@ func (w *memberWatch) updateReasons(allowLists proxy.MemberLists, grants *record
 	}
 
 	// In a large network, many nodes report each member, so the return of one server does not matter.
-	isClient := w.Self.Contact().Mode == pki.Client
+	isClient := w.Self.MemberRecord().Mode == pki.Client
 	clientIsDue := isClient && time.Since(w.schedule.began) >= clientCensusEvery && w.Forwards.MembersUsedSince(w.schedule.began)
 	return reconnected || listsChanged || w.reasons.grantsHash != old.grantsHash || clientIsDue
 }

@@ -53,6 +53,6 @@ func (s *Services) SetMemory(p config.Proxy) {
 }
 
 func (s *Services) reportOverload(calls, conns int) {
-	s.Events.Emit(gossip.Notice{Kind: gossip.KindOverloaded, Severity: gossip.Warning, Detail: fmt.Sprintf(
+	s.Events.Emit(gossip.Event{Kind: gossip.KindOverloaded, Severity: gossip.Warning, Detail: fmt.Sprintf(
 		"ended %d calls and %d connections to stay within proxy.memory (%s)", calls, conns, config.Bytes(s.memory.Load()))})
 }

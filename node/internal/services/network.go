@@ -96,7 +96,7 @@ func (n network) CheckMembership(ctx context.Context) error {
 
 // FindMember returns the server-mode member that has a name or ID prefix, and the connection for a proxy's tunnels to it.
 // If only members outside the list match, it returns one of them without a connection.
-func (n network) FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, upstream.SharedConn, error) {
+func (n network) FindMember(ctx context.Context, text string, list config.AllowList) (*view.MemberRecord, upstream.SharedConn, error) {
 	s := n.services
 	s.awaitStart()
 	check := allow.Of(list).Check

@@ -26,16 +26,16 @@ const (
 type healthFlags map[string]view.OfferFlags
 
 // Offers returns the services that the node advertises with the given routes, sorted by name.
-func (s *Services) Offers(routes []config.Passage) []view.Offer {
+func (s *Services) Offers(routes []config.Rule) []view.Offer {
 	routes = slices.Clip(routes)
 	for service := range s.listeners {
-		routes = append(routes, config.Passage{Service: service, Protocol: config.ProtocolTCP})
+		routes = append(routes, config.Rule{Service: service, Protocol: config.ProtocolTCP})
 	}
 	return OffersOf(s.Registered.Names(), routes, s.unhealthy)
 }
 
 // OffersOf is like [Services.Offers] for a node with the given registered services.
-func OffersOf(registered []string, routes []config.Passage, unhealthy healthFlags) (offers []view.Offer) {
+func OffersOf(registered []string, routes []config.Rule, unhealthy healthFlags) (offers []view.Offer) {
 	var gzip view.OfferFlags
 	if encoding.GetCompressor("gzip") != nil {
 		gzip = view.OfferGzip
@@ -129,7 +129,7 @@ func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 
 // reportBackend emits an event about a change in a backend's health, and has the change advertised.
 func (s *Services) reportBackend(r proxy.RouteStatus) {
-	event := gossip.Notice{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the backend of " + r.Service + " has recovered"}
+	event := gossip.Event{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the backend of " + r.Service + " has recovered"}
 	if r.Health == proxy.Unhealthy {
 		event.Severity, event.Detail = gossip.Warning, fmt.Sprintf("the backend of %s is unhealthy: %s", r.Service, r.Error)
 	}

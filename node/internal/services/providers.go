@@ -214,7 +214,7 @@ func (s *Services) review(w *watch, order *core.QueryOrder) {
 func (s *Services) providersIn(f upstream.Filter, order *core.QueryOrder) (providers []core.Server, complete bool) {
 	servers, complete := order.Servers()
 	return lists.Filter(servers, func(server core.Server) bool {
-		place := upstream.PlaceOf(server.Contact)
+		place := upstream.PlaceOf(server.MemberRecord)
 		return f.Selects(place) && f.Check(place, s.Self.Identify(server.ID, server.Chain)) == 0
 	}), complete
 }

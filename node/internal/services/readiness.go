@@ -73,7 +73,7 @@ func (s *Services) poll(service string, probe *inflight.ReadinessProbe) {
 		return
 	}
 
-	event := gossip.Notice{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the service " + service + " is serving again"}
+	event := gossip.Event{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the service " + service + " is serving again"}
 	if !probe.Serving() {
 		event.Severity = gossip.Warning
 		event.Detail = "the service " + service + " reports NOT_SERVING"

@@ -33,7 +33,7 @@ func (r resumer) CatchUp(ctx context.Context, afterAbsence bool) error {
 	self := r.services.Self
 	if afterAbsence && !r.services.Life.Stopping.Reached() {
 		err := self.Await(ctx, core.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
-			m.NoteContact(now)
+			m.NoteHeard(now)
 			return m.CaughtUp(now)
 		})
 		if err != nil {

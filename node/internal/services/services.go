@@ -73,7 +73,7 @@ type Config struct {
 	AddressesOf func(context.Context, pki.ID) []string
 
 	// ResolveAmong is like Resolve, but considers the members that are not allowed only if no other matches.
-	ResolveAmong func(ctx context.Context, peer string, allowed func(pki.ID, pki.Chain) bool) (*view.Contact, error)
+	ResolveAmong func(ctx context.Context, peer string, allowed func(pki.ID, pki.Chain) bool) (*view.MemberRecord, error)
 
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
@@ -167,7 +167,7 @@ func New(cfg Config) *Services {
 
 // CheckRoutes returns an error if a route has one of the names of the program's own services, or if there are too
 // many routes and services together.
-func CheckRoutes(routes []config.Passage, names []string) error {
+func CheckRoutes(routes []config.Rule, names []string) error {
 	var errs []error
 	for _, r := range routes {
 		if slices.Contains(names, r.Service) {
@@ -197,7 +197,7 @@ func (s *Services) Recheck() {
 
 // reportDenial emits an event about a caller or provider that an allow list has denied.
 func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID) {
-	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer}
+	event := gossip.Event{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer}
 	switch {
 	case side == inflight.Server:
 		event.Detail = fmt.Sprintf("%s is not allowed to call %s", peer, service)

@@ -25,7 +25,7 @@ func (s *Services) listen(_, address string) (net.Listener, error) {
 // dialBackend connects to the backend of a route. It passes a TCP address to DialBackend, and connects to a Unix
 // socket itself, retrying while the socket's accept queue is full.
 func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, error) {
-	route := config.Passage{Address: address}
+	route := config.Rule{Address: address}
 	if route.Socket() == "" {
 		return s.DialBackend(ctx, address)
 	}
@@ -41,7 +41,7 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 
 // findListener implements [proxy.ListenerTable] for the addresses of dialBackend.
 func (s *Services) findListener(ctx context.Context, address string) (sockets.Presence, netip.AddrPort) {
-	route := config.Passage{Address: address}
+	route := config.Rule{Address: address}
 	switch {
 	case route.Socket() == "" && s.Listeners != nil:
 		return s.Listeners(s.ResolveBackend(ctx, address))
@@ -60,7 +60,7 @@ func CheckMemberAddresses(cfg config.Config, customDial bool) error {
 		}
 	}
 
-	i := slices.IndexFunc(cfg.Routes, func(r config.Passage) bool { return r.MemberAddress })
+	i := slices.IndexFunc(cfg.Routes, func(r config.Rule) bool { return r.MemberAddress })
 	if i < 0 {
 		return nil
 	}
@@ -74,12 +74,12 @@ func CheckMemberAddresses(cfg config.Config, customDial bool) error {
 }
 
 // forMembers reports whether a forward listens on members:PORT.
-func forMembers(forward config.Passage) bool { return forward.MemberPort() != "" }
+func forMembers(forward config.Rule) bool { return forward.MemberPort() != "" }
 
 // sharesMemberPort reports whether a route's backend is on this host, and has the port of a forward on members:PORT.
-func (s *Services) sharesMemberPort(route config.Passage) bool {
+func (s *Services) sharesMemberPort(route config.Rule) bool {
 	host, port, _ := net.SplitHostPort(route.Address)
 	ip, _ := netip.ParseAddr(host)
-	hasPort := func(forward config.Passage) bool { return forward.MemberPort() == port }
+	hasPort := func(forward config.Rule) bool { return forward.MemberPort() == port }
 	return (ip.IsLoopback() || host == "localhost") && slices.ContainsFunc(s.Settings().Forwards, hasPort)
 }

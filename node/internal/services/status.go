@@ -10,7 +10,7 @@ import (
 )
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.
-func (s *Services) Describe(p *core.Picture) {
+func (s *Services) Describe(p *core.Snapshot) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	p.Unlisted = Unlisted(s.Settings())
 	for _, r := range s.Routes.Status() {
@@ -18,7 +18,7 @@ func (s *Services) Describe(p *core.Picture) {
 	}
 	for _, f := range s.Forwards.Status() {
 		p.Forwards = append(p.Forwards, core.RuleStatus{
-			Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
+			Rule: f.Rule, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
 			MostlyErrors: f.MostlyErrors,
 		})
 	}
@@ -30,11 +30,11 @@ func (s *Services) Describe(p *core.Picture) {
 }
 
 func (s *Services) routeOf(r proxy.RouteStatus) core.RuleStatus {
-	if r.Error != "" && r.Reason == "" && s.sharesMemberPort(r.Passage) {
+	if r.Error != "" && r.Reason == "" && s.sharesMemberPort(r.Rule) {
 		r.Reason = reason.MemberPort
 	}
 	return core.RuleStatus{
-		Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
+		Rule: r.Rule, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
 		Reason: r.Reason,
 	}
 }

@@ -26,7 +26,7 @@ const (
 //   - Histogram then has 1 to MaxBins bins, none negative and not all zero. Only their proportions
 //     matter.
 //
-// Check verifies these invariants. Sum, Of, Short and Parse maintain them, and Distance relies on
+// Check verifies these invariants. Sum, Of, Short and Parse maintain them, and Divergence relies on
 // them.
 type Signature struct {
 	Dimension int

@@ -175,11 +175,11 @@ func randomSignature(r *rand.Rand, dimension, bins int) Signature {
 }
 
 // Distance lies between 0 and 1, is 0 from a signature to itself, is symmetric and obeys the triangle inequality.
-func TestDistanceIsAMetric(t *testing.T) {
+func TestDivergenceIsAMetric(t *testing.T) {
 	r := seededRand(2)
 	const rounding = 1e-12
-	distance := func(a, b Signature) float64 {
-		d, ok := Distance(a, b)
+	divergence := func(a, b Signature) float64 {
+		d, ok := Divergence(a, b)
 		if !ok || d < 0 || d > 1 || math.IsNaN(d) {
 			t.Fatalf("Distance = %v, %t; want a value from 0 to 1, for\n%+v\n%+v", d, ok, a, b)
 		}
@@ -191,8 +191,8 @@ func TestDistanceIsAMetric(t *testing.T) {
 		if r.IntN(2) == 0 {
 			a, b, c = a.Short(), b.Short(), c.Short()
 		}
-		ab, bc, ac := distance(a, b), distance(b, c), distance(a, c)
-		if distance(a, a) != 0 || ab != distance(b, a) || ac > ab+bc+rounding {
+		ab, bc, ac := divergence(a, b), divergence(b, c), divergence(a, c)
+		if divergence(a, a) != 0 || ab != divergence(b, a) || ac > ab+bc+rounding {
 			t.Fatalf("identity, symmetry or the triangle inequality fails: ab %v, bc %v, ac %v", ab, bc, ac)
 		}
 
@@ -202,23 +202,23 @@ func TestDistanceIsAMetric(t *testing.T) {
 		for i := range scaled.Histogram {
 			scaled.Histogram[i] *= 2
 		}
-		if d := distance(a, scaled); d > rounding {
+		if d := divergence(a, scaled); d > rounding {
 			t.Fatalf("histograms with the same proportions have distance %v, want 0", d)
 		}
 		moved := a
 		moved.Mean = slices.Clone(a.Mean)
 		moved.Mean[0] = moved.Mean[0]*1.5 + 1
-		if distance(a, moved) == 0 {
+		if divergence(a, moved) == 0 {
 			t.Fatal("signatures with different means have distance 0")
 		}
 	}
 
 	// In two examples, the result is the average of r/(1+r) for the means and the distance between the histograms.
 	twoBins := func(mean, a, b float32) Signature { return Signature{1, []float32{mean}, []float32{a, b}, 1} }
-	if d := distance(twoBins(0, 1, 0), twoBins(1, 1, 0)); d != 0.25 {
+	if d := divergence(twoBins(0, 1, 0), twoBins(1, 1, 0)); d != 0.25 {
 		t.Errorf("means that differ by 1 have distance %v, want 0.25", d)
 	}
-	if d := distance(twoBins(-math.MaxFloat32, 1, 0), twoBins(math.MaxFloat32, 0, 1)); d != 1 {
+	if d := divergence(twoBins(-math.MaxFloat32, 1, 0), twoBins(math.MaxFloat32, 0, 1)); d != 1 {
 		t.Errorf("signatures with nothing in common have distance %v, want 1", d)
 	}
 }
@@ -232,17 +232,17 @@ func TestIncomparable(t *testing.T) {
 		"no samples": {},
 		"forms":      a.Short(),
 	} {
-		if d, ok := Distance(a, b); ok || d != 0 {
+		if d, ok := Divergence(a, b); ok || d != 0 {
 			t.Errorf("%s: Distance = %v, %t; want 0, false", name, d, ok)
 		}
 	}
-	if _, ok := Distance(Signature{}, Signature{}); ok {
+	if _, ok := Divergence(Signature{}, Signature{}); ok {
 		t.Error("two empty signatures are comparable")
 	}
 }
 
 // Short keeps a mean that fits, and projects a longer one so that distances are roughly preserved.
-func TestShortKeepsDistances(t *testing.T) {
+func TestShortKeepsDivergences(t *testing.T) {
 	r := seededRand(4)
 	if a := randomSignature(r, ShortMean, 3); !a.Short().Equal(a) || a.Short().IsShort() {
 		t.Error("a mean that fits was changed")
@@ -379,7 +379,7 @@ func FuzzStatement(f *testing.F) {
 			if again := s.AppendBinary(nil); !bytes.Equal(again, b) {
 				t.Fatalf("got  %x\nwant %x", again, b)
 			}
-			if d, ok := Distance(s.Signature, s.Signature); (ok && d != 0) || ok != (s.Count > 0) {
+			if d, ok := Divergence(s.Signature, s.Signature); (ok && d != 0) || ok != (s.Count > 0) {
 				t.Fatalf("the distance to itself is %v, %t; want 0, and comparable only with samples", d, ok)
 			}
 		}

@@ -15,7 +15,7 @@ const portProbeTimeout = 200 * time.Millisecond
 // already accepts connections there. macOS, the BSDs and Windows let one socket bind a specific address
 // beside another's wildcard, and give the connections to the specific one. Linux refuses the second socket.
 func SharesPort(address string) bool {
-	if port := (config.Passage{Address: address}).MemberPort(); port != "" {
+	if port := (config.Rule{Address: address}).MemberPort(); port != "" {
 		address = net.JoinHostPort(CheckAddress.String(), port)
 	}
 	return runtime.GOOS != "linux" && sharesPort(address, net.Listen)

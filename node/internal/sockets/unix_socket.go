@@ -86,7 +86,7 @@ func listen(dir string) (net.Listener, string, error) {
 
 // CheckBackends returns an error if a route leads to the admin socket of dir, which would let its
 // callers control the node.
-func CheckBackends(dir string, routes ...config.Passage) error {
+func CheckBackends(dir string, routes ...config.Rule) error {
 	adminPath := AdminPath(dir)
 	adminInfo, _ := os.Stat(adminPath) // it may not exist yet
 	for _, r := range routes {
@@ -102,10 +102,10 @@ func CheckBackends(dir string, routes ...config.Passage) error {
 // ListenForward opens the address of a forward. It calls listen for a TCP address, and opens a Unix socket
 // itself. Such a socket gets mode 0600, and replaces a stale socket but no other file. For members:PORT, it only reserves the port.
 func ListenForward(address string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
-	if port := (config.Passage{Address: address}).MemberPort(); port != "" {
+	if port := (config.Rule{Address: address}).MemberPort(); port != "" {
 		return ReservePort(port, listen)
 	}
-	path := config.Passage{Address: address}.Socket()
+	path := config.Rule{Address: address}.Socket()
 	if path == "" {
 		return listen("tcp", address)
 	}

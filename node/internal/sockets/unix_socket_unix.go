@@ -68,7 +68,7 @@ func (l *unixListener) Exists() bool {
 	return os.SameFile(l.info, current)
 }
 
-// Chmod sets the socket's mode, which must be a valid config.Passage.SocketMode. An empty mode means 0600.
+// Chmod sets the socket's mode, which must be a valid config.Rule.SocketMode. An empty mode means 0600.
 func (l *unixListener) Chmod(mode string) error {
 	if !l.Exists() {
 		return fs.ErrNotExist

@@ -50,7 +50,7 @@ func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
 // compares the files again before each connection.
 func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
-	check := func(path string) error { return CheckBackends(dir, config.Passage{Address: "unix:" + path}) }
+	check := func(path string) error { return CheckBackends(dir, config.Rule{Address: "unix:" + path}) }
 	if check(AdminPath(dir)) == nil {
 		t.Error("accepted the socket of a stopped node")
 	}

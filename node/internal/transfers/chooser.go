@@ -29,21 +29,21 @@ const (
 	growthFactor   = 2                // growth in divergence, as a factor, that ends a backoff
 )
 
-// A Candidate is a peer that serves data. Distance is its divergence from this node, or 1
+// A Candidate is a peer that serves data. Divergence is its difference from this node, or 1
 // if either has no data.
 type Candidate struct {
-	ID       pki.ID
-	Distance float64
-	Same     bool   // sample counts and distributions match, and content hashes do not differ
-	Hash     uint64 // the peer's content hash, or 0 for none
-	Count    uint64 // the peer's samples, or 0 if they have another dimension
-	Capacity uint64 // the most samples that the peer stores, or 0 for the default
+	ID         pki.ID
+	Divergence float64
+	Same       bool   // sample counts and distributions match, and content hashes do not differ
+	Hash       uint64 // the peer's content hash, or 0 for none
+	Count      uint64 // the peer's samples, or 0 if they have another dimension
+	Capacity   uint64 // the most samples that the peer stores, or 0 for the default
 
 	Bulk     bool // whether the peer may be asked for more than MaxBatch
 	Relayed  bool // whether the peer has relays, whose bandwidth is scarce
 	Shares   bool // whether the peer keeps a share of the samples
 	Confirms bool // whether the peer says which samples it holds
-	Distant  bool // whether the peer is not active, so that its Distance, Hash and Count are unknown
+	Distant  bool // whether the peer is not active, so that its Divergence, Hash and Count are unknown
 
 	// Unfinished says that the caller offers this peer only while it knows of something to ask for. A round without
 	// new data then says nothing about the next one.
@@ -51,7 +51,7 @@ type Candidate struct {
 }
 
 // inSync reports whether the peer seems to have the same data as this node.
-func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon && !c.Unfinished }
+func (c Candidate) inSync() bool { return c.Same && c.Divergence < epsilon && !c.Unfinished }
 
 // A Chooser picks the peer to pull from, based on the results of earlier transfers. It is not safe
 // for concurrent use.
@@ -131,11 +131,11 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	}
 	total := 0.0
 	for _, p := range due {
-		total += max(p.Distance, epsilon)
+		total += max(p.Divergence, epsilon)
 	}
 	draw := c.random.Float64() * total
 	for i, p := range due {
-		draw -= max(p.Distance, epsilon)
+		draw -= max(p.Divergence, epsilon)
 		if draw < 0 || i == len(due)-1 { // rounding can leave a remainder, which goes to the last peer
 			return p, true
 		}
@@ -197,11 +197,11 @@ func (b *backoff) over(now time.Time, p Candidate) bool {
 	case b.banned, p.inSync() && b.seen.inSync(): // the full backoff applies
 	case p.inSync(): // it has come into sync
 		remaining -= max(0, b.length-changedBackoff)
-	case b.seen.inSync(), p.Distance > growthFactor*b.seen.Distance: // it has fallen out of sync, or diverged much further
+	case b.seen.inSync(), p.Divergence > growthFactor*b.seen.Divergence: // it has fallen out of sync, or diverged much further
 		return true
 	case p.Hash != b.seen.Hash, p.Unfinished && !b.seen.Unfinished:
 		remaining -= max(0, b.length-hashBackoff)
-	case p.Distance != b.seen.Distance:
+	case p.Divergence != b.seen.Divergence:
 		remaining -= max(0, b.length-changedBackoff)
 	}
 	return remaining <= 0

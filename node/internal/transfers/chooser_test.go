@@ -10,7 +10,7 @@ import (
 
 // The time until a peer is asked again depends on how its earlier transfers ended, and on changes of its data signature.
 func TestBackoffAfterTransfers(t *testing.T) {
-	peer := Candidate{ID: pki.ID{1}, Distance: 0.2, Hash: 1}
+	peer := Candidate{ID: pki.ID{1}, Divergence: 0.2, Hash: 1}
 	// backoff returns how long after from the chooser first picks p, in whole seconds.
 	backoff := func(c *Chooser, from time.Time, p Candidate) time.Duration {
 		for d := time.Duration(0); ; d += time.Second {
@@ -72,17 +72,17 @@ func TestBackoffAfterTransfers(t *testing.T) {
 	// A change in the peer's divergence ends or shortens its backoff, unless it has misbehaved.
 	c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 	c.Ended(now, peer, 100, 0)
-	if far := (Candidate{ID: peer.ID, Distance: 0.5}); backoff(c, now, far) != 0 {
+	if far := (Candidate{ID: peer.ID, Divergence: 0.5}); backoff(c, now, far) != 0 {
 		t.Error("a peer whose data has diverged further is still backed off")
 	}
 	for range 100 {
 		c.Ended(now, peer, 100, 0)
 	}
-	if other := (Candidate{ID: peer.ID, Distance: 0.1, Hash: 1}); backoff(c, now, other) != time.Minute {
+	if other := (Candidate{ID: peer.ID, Divergence: 0.1, Hash: 1}); backoff(c, now, other) != time.Minute {
 		t.Errorf("a peer with changed data that is no farther away has a backoff of %s, want 1m", backoff(c, now, other))
 	}
 	c.Misbehaved(now, peer)
-	if backoff(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
+	if backoff(c, now, Candidate{ID: peer.ID, Divergence: 1}) != time.Hour {
 		t.Error("a new data signature ended the backoff of a peer that misbehaved")
 	}
 
@@ -95,7 +95,7 @@ func TestBackoffAfterTransfers(t *testing.T) {
 		"in sync":                           {same, same, 10 * time.Minute},
 		"in sync without a content hash":    {unhashed, unhashed, time.Minute},
 		"only the content hash now differs": {same, Candidate{ID: peer.ID, Hash: 2}, 0},
-		"the content hash changed":          {peer, Candidate{ID: peer.ID, Distance: peer.Distance, Hash: 2}, 10 * time.Second},
+		"the content hash changed":          {peer, Candidate{ID: peer.ID, Divergence: peer.Divergence, Hash: 2}, 10 * time.Second},
 	} {
 		c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 		if got := backoff(c, now, test.before); got != 0 {
@@ -114,7 +114,7 @@ func TestBackoffAfterTransfers(t *testing.T) {
 // a row while another is due.
 func TestNoPeerIsAskedTwiceInARow(t *testing.T) {
 	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
-	both, last := []Candidate{{ID: pki.ID{1}, Distance: 1}, {ID: pki.ID{2}, Distance: 0.001}}, pki.ID{}
+	both, last := []Candidate{{ID: pki.ID{1}, Divergence: 1}, {ID: pki.ID{2}, Divergence: 0.001}}, pki.ID{}
 	for range 100 {
 		next, _ := c.Next(now, both)
 		if next.ID == last {
@@ -128,7 +128,7 @@ func TestNoPeerIsAskedTwiceInARow(t *testing.T) {
 // A relayed peer is chosen only when no direct peer is due, even if it diverges much more.
 func TestDirectPeersComeFirst(t *testing.T) {
 	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
-	direct, relayed := Candidate{ID: pki.ID{1}, Distance: 0.01}, Candidate{ID: pki.ID{2}, Distance: 1, Relayed: true}
+	direct, relayed := Candidate{ID: pki.ID{1}, Divergence: 0.01}, Candidate{ID: pki.ID{2}, Divergence: 1, Relayed: true}
 	for range 10 {
 		if next, _ := c.Next(now, []Candidate{direct, relayed}); next != direct {
 			t.Fatal("the relayed peer was chosen while the direct one had new data")
@@ -149,7 +149,7 @@ func TestLeaderDoesNotStarveOthers(t *testing.T) {
 		takes time.Duration
 		want  int // the leader's share of 100 requests
 	}{{true, time.Millisecond, 80}, {true, maxTurn, 50}, {false, time.Millisecond, 50}} {
-		peers := []Candidate{{ID: pki.ID{1}, Distance: 1, Bulk: c.bulk}, {ID: pki.ID{2}, Distance: 0.01, Bulk: c.bulk}, {ID: pki.ID{3}, Distance: 0.01}}
+		peers := []Candidate{{ID: pki.ID{1}, Divergence: 1, Bulk: c.bulk}, {ID: pki.ID{2}, Divergence: 0.01, Bulk: c.bulk}, {ID: pki.ID{3}, Divergence: 0.01}}
 		chooser := NewChooser(rand.New(rand.NewPCG(1, 1)))
 		now := time.Unix(0, 0)
 		asked := 0
@@ -172,7 +172,7 @@ func TestLeaderDoesNotStarveOthers(t *testing.T) {
 // A slow peer is chosen only when no fast peer is due, even if it diverges much more. It ranks with relayed peers.
 func TestFastPeersComeFirst(t *testing.T) {
 	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
-	fast, slow := Candidate{ID: pki.ID{1}, Distance: 0.01}, Candidate{ID: pki.ID{2}, Distance: 1, Bulk: true}
+	fast, slow := Candidate{ID: pki.ID{1}, Divergence: 0.01}, Candidate{ID: pki.ID{2}, Divergence: 1, Bulk: true}
 	c.Part(now, slow, MaxBatch, MaxBatch) // not even the leader is exempt
 	c.Paused(now, slow, &Link{})
 	for range 10 {
@@ -183,7 +183,7 @@ func TestFastPeersComeFirst(t *testing.T) {
 	}
 
 	c.Ended(now, fast, 100, 0)
-	relayed := Candidate{ID: pki.ID{3}, Distance: 1, Relayed: true}
+	relayed := Candidate{ID: pki.ID{3}, Divergence: 1, Relayed: true}
 	turns := map[Candidate]int{}
 	for range 10 {
 		next, _ := c.Next(now, []Candidate{fast, slow, relayed})
@@ -204,7 +204,7 @@ func TestSlowMarkExpires(t *testing.T) {
 		want      int // turns in four periods, at one transfer per second
 	}{{true, 3}, {false, 3 * period / 2}} {
 		c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
-		fast, slow := Candidate{ID: pki.ID{1}, Distance: 1}, Candidate{ID: pki.ID{2}}
+		fast, slow := Candidate{ID: pki.ID{1}, Divergence: 1}, Candidate{ID: pki.ID{2}}
 		c.Paused(now, slow, &Link{})
 		turns := 0
 		for range 4 * period {
@@ -252,7 +252,7 @@ func TestDistantPeerIsNotSlow(t *testing.T) {
 
 // After a fast peer has sent new data, a slow peer waits in proportion to the amount, even though no other is due.
 func TestSlowPeerWaitsForSupplier(t *testing.T) {
-	slow := Candidate{ID: pki.ID{1}, Distance: 1}
+	slow := Candidate{ID: pki.ID{1}, Divergence: 1}
 	fast, relayed := Candidate{ID: pki.ID{2}}, Candidate{ID: pki.ID{3}, Relayed: true}
 	for _, test := range []struct {
 		what     string
@@ -287,8 +287,8 @@ func TestSlowPeerWaitsForSupplier(t *testing.T) {
 // A peer is pending until a transfer has reached the end of its current data, however long it must wait for its turn.
 func TestPending(t *testing.T) {
 	now := time.Unix(0, 0)
-	peer := Candidate{ID: pki.ID{1}, Distance: 0.5, Hash: 1}
-	changed := Candidate{ID: peer.ID, Distance: 0.5, Hash: 2}
+	peer := Candidate{ID: pki.ID{1}, Divergence: 0.5, Hash: 1}
+	changed := Candidate{ID: peer.ID, Divergence: 0.5, Hash: 2}
 	inSync := Candidate{ID: peer.ID, Same: true, Hash: 2}
 	for _, test := range []struct {
 		what  string
@@ -301,7 +301,7 @@ func TestPending(t *testing.T) {
 		{"busy peer", func(c *Chooser) { c.Busy(now, peer) }, peer, true},
 		{"failed transfer", func(c *Chooser) { c.Failed(now, peer) }, peer, true},
 		{"changed data", func(*Chooser) {}, changed, true},
-		{"peer that was never asked", func(*Chooser) {}, Candidate{ID: pki.ID{2}, Distance: 0.5}, true},
+		{"peer that was never asked", func(*Chooser) {}, Candidate{ID: pki.ID{2}, Divergence: 0.5}, true},
 		{"busy peer with the same data", func(c *Chooser) { c.Busy(now, peer) }, inSync, false},
 		{"peer that misbehaved", func(c *Chooser) { c.Misbehaved(now, peer) }, changed, false},
 	} {

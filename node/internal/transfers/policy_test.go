@@ -103,8 +103,8 @@ func (n *simNode) publish() {
 // candidates returns the node's peers, as their published data signatures describe them.
 func (n *simNode) candidates() (candidates []Candidate) {
 	for _, p := range n.peers {
-		distance, _ := signature.Distance(n.published, p.published)
-		candidates = append(candidates, Candidate{ID: p.id, Distance: distance, Same: n.publishedHash == p.publishedHash, Hash: p.publishedHash})
+		divergence, _ := signature.Divergence(n.published, p.published)
+		candidates = append(candidates, Candidate{ID: p.id, Divergence: divergence, Same: n.publishedHash == p.publishedHash, Hash: p.publishedHash})
 	}
 	return candidates
 }
@@ -141,13 +141,13 @@ func (n *simNode) step(now time.Duration, values [][]float32) {
 	n.next = now + max(roundTrip, time.Duration(bytes)*time.Second/bytesPerSecond)
 }
 
-// meanDistance returns the mean divergence over all pairs of honest nodes.
-func meanDistance(all []*simNode) (mean float64) {
+// meanDivergence returns the mean divergence over all pairs of honest nodes.
+func meanDivergence(all []*simNode) (mean float64) {
 	n := 0
 	for i, a := range all {
 		for _, b := range all[:i] {
 			if !a.liar && !b.liar {
-				d, _ := signature.Distance(a.sum.Signature(), b.sum.Signature())
+				d, _ := signature.Divergence(a.sum.Signature(), b.sum.Signature())
 				mean, n = mean+d, n+1
 			}
 		}
@@ -167,7 +167,7 @@ func simulate(t *testing.T, seed uint64, nodes, liars int) (converged time.Durat
 		}
 		return n / len(all)
 	}
-	initialDistance, sentBeforeLastMinute := meanDistance(all), 0
+	initialDivergence, sentBeforeLastMinute := meanDivergence(all), 0
 	const step = 10 * time.Millisecond
 	for now := time.Duration(0); now < converged+3*time.Minute; now += step {
 		if now%publishEvery == 0 {
@@ -180,7 +180,7 @@ func simulate(t *testing.T, seed uint64, nodes, liars int) (converged time.Durat
 				a.step(now, values)
 			}
 		}
-		if converged == 0 && now%(200*time.Millisecond) == 0 && meanDistance(all) < initialDistance/10 {
+		if converged == 0 && now%(200*time.Millisecond) == 0 && meanDivergence(all) < initialDivergence/10 {
 			converged, bytesToConverge = now, sentPerNode()
 		}
 		if converged != 0 && now == converged+2*time.Minute {

@@ -163,7 +163,7 @@ func (s *regions) run(t *testing.T) (o outcome) {
 	t.Helper()
 	const tick = 200 * time.Millisecond
 	all := s.simNodes()
-	initialDistance := meanDistance(all)
+	initialDivergence := meanDivergence(all)
 	incomplete := func(n *simNode) bool { return n.sum.Count() < regionSamples }
 	for slices.ContainsFunc(all, incomplete) {
 		if s.now > time.Hour {
@@ -173,7 +173,7 @@ func (s *regions) run(t *testing.T) (o outcome) {
 			s.publish()
 		}
 		s.advance(s.now + tick)
-		if o.tenth == 0 && meanDistance(all) < initialDistance/10 {
+		if o.tenth == 0 && meanDivergence(all) < initialDivergence/10 {
 			o.tenth = s.now
 		}
 	}

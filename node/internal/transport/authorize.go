@@ -141,7 +141,7 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 	now := time.Now()
 	open.lastCall.Store(now.UnixNano())
 	member, err := open.verifyMember(a.Source.Trust(), now)
-	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
+	if _, revoked := errors.AsType[*pki.RevokedCertificate](err); revoked {
 		return nil, grpcx.RefusalStatus(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
 	}
 	if err != nil {

@@ -163,7 +163,7 @@ func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 		nw.root.issueCertificate(1, 24*time.Hour)
 		nw.root.serveGossip(stubGossipServer{})
 		client := n.gossipClient(nw.root)
-		expiry := n.Leaf().Claims.NotAfter
+		expiry := n.Certificate().Claims.NotAfter
 		expectStatus(t, callJoin(client), codes.OK, "")
 		advance(time.Until(expiry.Add(pki.Tolerance - time.Second)))
 		expectStatus(t, callJoin(client), codes.OK, "")

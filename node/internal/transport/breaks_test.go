@@ -11,7 +11,7 @@ import (
 // Only a FIN that an exit would explain reaches the resumable connections with that peer.
 func TestWhichFINsSuggestAnExit(t *testing.T) {
 	const relay = "198.51.100.1:7401"
-	peer := pki.LeafClaims{ID: pki.ID{1}}
+	peer := pki.CertificateClaims{ID: pki.ID{1}}
 	for name, c := range map[string]struct {
 		carrierVia string
 		closed     *connection
@@ -23,7 +23,7 @@ func TestWhichFINsSuggestAnExit(t *testing.T) {
 		"relayed, beside a direct one":  {"", &connection{claims: peer, via: relay}, io.EOF, false},
 		"a carrier that never attached": {"", &connection{claims: peer, attaches: true}, io.EOF, false},
 		"a reset":                       {"", &connection{claims: peer}, syscall.ECONNRESET, false},
-		"another peer":                  {"", &connection{claims: pki.LeafClaims{ID: pki.ID{2}}}, io.EOF, false},
+		"another peer":                  {"", &connection{claims: pki.CertificateClaims{ID: pki.ID{2}}}, io.EOF, false},
 		"a registration":                {"", &connection{}, io.EOF, false},
 	} {
 		r := NewRegistry()

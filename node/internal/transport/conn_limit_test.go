@@ -362,7 +362,7 @@ func TestHalfOpenConnectionsEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = raw.Close() })
-			_ = plainClient(insecureTLSConfig(n.Leaf().Certificate))(&tlsEnd{raw})
+			_ = plainClient(insecureTLSConfig(n.Certificate().TLS))(&tlsEnd{raw})
 		}
 		if got := nw.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
 			t.Errorf("got %+v, want at most MaxUnproven unknown connections and none proven", got)

@@ -33,7 +33,7 @@ type connection struct {
 	allow    func(pki.Chain) error                        // see Pool.ServiceOptions
 	owner    patience.Owner                               // nil unless it is outbound and its caller is patient
 	key      any                                          // registry key
-	claims   pki.LeafClaims                               // the peer's verified certificate; zero if it sent none
+	claims   pki.CertificateClaims                        // the peer's verified certificate; zero if it sent none
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings

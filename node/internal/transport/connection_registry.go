@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// MaxLeaves limits the peer certificates that a registry remembers.
-	MaxLeaves = 1024
+	// MaxCertificates limits the peer certificates that a registry remembers.
+	MaxCertificates = 1024
 	// MaxInboundPerPeer limits the inbound connections from one peer. The oldest is closed first,
 	// because after the peer crashes that is the dead one. A peer needs up to three
 	// connections, and twice as many while it replaces them.
@@ -58,7 +58,7 @@ type Registry struct {
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
 	calls  map[any]*connection
-	certs  map[pki.ID]pki.LeafClaims
+	certs  map[pki.ID]pki.CertificateClaims
 	order  []pki.ID
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
@@ -76,7 +76,7 @@ func NewRegistry() *Registry {
 	return &Registry{
 		peers:  make(map[pki.ID][]*connection),
 		calls:  make(map[any]*connection),
-		certs:  make(map[pki.ID]pki.LeafClaims),
+		certs:  make(map[pki.ID]pki.CertificateClaims),
 		owners: make(map[[sha256.Size]byte]pki.ID),
 		reset:  make(chan struct{}),
 
@@ -194,8 +194,8 @@ func (r *Registry) CloseAll() int {
 	return closed
 }
 
-// Leaf returns the certificate that a member most recently presented.
-func (r *Registry) Leaf(id pki.ID) (pki.LeafClaims, bool) {
+// Certificate returns the certificate that a member most recently presented.
+func (r *Registry) Certificate(id pki.ID) (pki.CertificateClaims, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	claims, ok := r.certs[id]
@@ -272,7 +272,7 @@ func (r *Registry) overBound(added *connection) *connection {
 
 // remember caches a member's certificate, evicting the least recently seen one if the cache is
 // full.
-func (r *Registry) remember(claims pki.LeafClaims) {
+func (r *Registry) remember(claims pki.CertificateClaims) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := claims.ID
@@ -280,7 +280,7 @@ func (r *Registry) remember(claims pki.LeafClaims) {
 		i := slices.Index(r.order, id)
 		r.order = slices.Delete(r.order, i, i+1)
 		delete(r.owners, old.Hash)
-	} else if len(r.order) >= MaxLeaves {
+	} else if len(r.order) >= MaxCertificates {
 		delete(r.owners, r.certs[r.order[0]].Hash)
 		delete(r.certs, r.order[0])
 		r.order = slices.Delete(r.order, 0, 1)
@@ -291,7 +291,7 @@ func (r *Registry) remember(claims pki.LeafClaims) {
 }
 
 // verified looks up a cached certificate by the hash of its full encoding.
-func (r *Registry) verified(cert []byte) (pki.LeafClaims, bool) {
+func (r *Registry) verified(cert []byte) (pki.CertificateClaims, bool) {
 	hash := sha256.Sum256(cert)
 	r.mu.Lock()
 	defer r.mu.Unlock()

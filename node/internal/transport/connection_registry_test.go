@@ -109,35 +109,35 @@ func TestMemberCertificatesAreRemembered(t *testing.T) {
 		_ = callMethod(nonMember.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join")
 		n.pool.Drop(nw.root.ID())
 		settle()
-		if got, ok := nw.root.registry.Leaf(n.ID()); !ok || got.Hash != n.Leaf().Claims.Hash {
+		if got, ok := nw.root.registry.Certificate(n.ID()); !ok || got.Hash != n.Certificate().Claims.Hash {
 			t.Errorf("the caller's certificate: got found = %t and fingerprint %s, want the one that it presented",
 				ok, got.Fingerprint())
 		}
-		if got, ok := n.registry.Leaf(nw.root.ID()); !ok || got.Hash != nw.root.Leaf().Claims.Hash {
+		if got, ok := n.registry.Certificate(nw.root.ID()); !ok || got.Hash != nw.root.Certificate().Claims.Hash {
 			t.Errorf("the server's certificate: got found = %t and fingerprint %s, want the one that it presented",
 				ok, got.Fingerprint())
 		}
-		if _, ok := nw.root.registry.Leaf(nonMember.ID()); ok {
+		if _, ok := nw.root.registry.Certificate(nonMember.ID()); ok {
 			t.Error("a non-member's certificate is remembered")
 		}
 	})
 }
 
-// A registry that holds MaxLeaves certificates forgets the one that it has seen least recently.
+// A registry that holds MaxCertificates certificates forgets the one that it has seen least recently.
 func TestRememberedCertificatesAreBounded(t *testing.T) {
 	r := NewRegistry()
-	claims := func(i int) pki.LeafClaims { return pki.LeafClaims{ID: pki.ID{1, byte(i >> 8), byte(i)}} }
-	for i := range MaxLeaves {
+	claims := func(i int) pki.CertificateClaims { return pki.CertificateClaims{ID: pki.ID{1, byte(i >> 8), byte(i)}} }
+	for i := range MaxCertificates {
 		r.remember(claims(i))
 	}
 	r.remember(claims(0)) // seen again, which makes certificate 1 the oldest
-	r.remember(claims(MaxLeaves))
-	for i, want := range map[int]bool{0: true, 1: false, 2: true, MaxLeaves: true} {
-		if _, ok := r.Leaf(claims(i).ID); ok != want {
+	r.remember(claims(MaxCertificates))
+	for i, want := range map[int]bool{0: true, 1: false, 2: true, MaxCertificates: true} {
+		if _, ok := r.Certificate(claims(i).ID); ok != want {
 			t.Errorf("certificate %d: remembered = %t, want %t", i, ok, want)
 		}
 	}
-	if len(r.certs) != MaxLeaves || len(r.order) != MaxLeaves {
+	if len(r.certs) != MaxCertificates || len(r.order) != MaxCertificates {
 		t.Errorf("got %d certificates and %d in the eviction order, want MaxLeaves of each", len(r.certs), len(r.order))
 	}
 }
@@ -192,7 +192,7 @@ func TestFailedHTTP2SetupLeaksNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			conn := tls.Client(raw, insecureTLSConfig(n.Leaf().Certificate))
+			conn := tls.Client(raw, insecureTLSConfig(n.Certificate().TLS))
 			if err := conn.Handshake(); err != nil {
 				t.Fatal(err)
 			}
@@ -222,7 +222,7 @@ func TestFailedHTTP2SetupLeaksNothing(t *testing.T) {
 				if err != nil {
 					return
 				}
-				_ = plainServer(insecureTLSConfig(n.Leaf().Certificate))(&tlsEnd{c})
+				_ = plainServer(insecureTLSConfig(n.Certificate().TLS))(&tlsEnd{c})
 				_ = c.Close()
 			}
 		}()
@@ -257,7 +257,7 @@ func TestEqualCertificatesAreTwoConnections(t *testing.T) {
 		keys := make(map[any]bool)
 		for range 2 {
 			client, server := nw.connPair()
-			go func() { _ = plainServer(insecureTLSConfig(nw.root.Leaf().Certificate))(&tlsEnd{server}) }()
+			go func() { _ = plainServer(insecureTLSConfig(nw.root.Certificate().TLS))(&tlsEnd{server}) }()
 			_, info, err := n.credentialsTo(nw.root.ID()).ClientHandshake(t.Context(), "", client)
 			if err != nil {
 				t.Fatal(err)

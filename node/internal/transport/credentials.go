@@ -57,23 +57,23 @@ func checkState(s tls.ConnectionState) error {
 }
 
 // verifyCert checks the handshake and the peer's certificate. It does not check membership.
-func verifyCert(s tls.ConnectionState) (pki.LeafClaims, error) {
+func verifyCert(s tls.ConnectionState) (pki.CertificateClaims, error) {
 	if err := checkState(s); err != nil {
-		return pki.LeafClaims{}, err
+		return pki.CertificateClaims{}, err
 	}
 	certificates := make([][]byte, len(s.PeerCertificates))
 	for i, c := range s.PeerCertificates {
 		certificates[i] = c.Raw
 	}
-	return pki.VerifyLeaf(time.Now(), certificates)
+	return pki.VerifyCertificate(time.Now(), certificates)
 }
 
 // verifyCert is like the function of the same name, but for a member's certificate that it has
 // already verified, it checks only the validity period. A peer presents the same certificate on all
 // of its connections, in both directions.
-func (r *Registry) verifyCert(s tls.ConnectionState) (pki.LeafClaims, error) {
+func (r *Registry) verifyCert(s tls.ConnectionState) (pki.CertificateClaims, error) {
 	if err := checkState(s); err != nil {
-		return pki.LeafClaims{}, err
+		return pki.CertificateClaims{}, err
 	}
 	if len(s.PeerCertificates) == 1 {
 		if claims, ok := r.verified(s.PeerCertificates[0].Raw); ok && claims.VerifyLife(time.Now()) == nil {
@@ -85,11 +85,11 @@ func (r *Registry) verifyCert(s tls.ConnectionState) (pki.LeafClaims, error) {
 
 // currentCert returns the node's current certificate. It is called at every handshake.
 func currentCert(source Source) (*tls.Certificate, error) {
-	cert := source.Leaf()
+	cert := source.Certificate()
 	if cert == nil {
 		return nil, errNoCert
 	}
-	return &cert.Certificate, nil
+	return &cert.TLS, nil
 }
 
 // tlsInfo returns the same AuthInfo as gRPC's own credentials, because third-party services may

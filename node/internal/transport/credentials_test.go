@@ -33,20 +33,20 @@ func plainCertificate(t *testing.T) tls.Certificate {
 }
 
 // withBrokenSignature returns the certificate with a bit of its self-signature flipped.
-func withBrokenSignature(leaf *pki.Leaf) tls.Certificate {
-	der := slices.Clone(leaf.Certificate.Certificate[0])
+func withBrokenSignature(cert *pki.Certificate) tls.Certificate {
+	der := slices.Clone(cert.TLS.Certificate[0])
 	der[len(der)-1] ^= 1
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: leaf.Certificate.PrivateKey}
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: cert.TLS.PrivateKey}
 }
 
 // faultyConfigs returns TLS configurations for n that both ends must refuse, keyed by the expected error.
 func faultyConfigs(t *testing.T, n *testNode) map[string]*tls.Config {
 	t.Helper()
-	valid := n.Leaf().Certificate
+	valid := n.Certificate().TLS
 	twoCertificates := tls.Certificate{Certificate: [][]byte{valid.Certificate[0], valid.Certificate[0]}, PrivateKey: valid.PrivateKey}
 	// Issue an expired certificate, and then give n a valid one again.
 	n.issueCertificate(1, -10*time.Minute)
-	expired := n.Leaf().Certificate
+	expired := n.Certificate().TLS
 	n.issueCertificate(1, time.Hour)
 	tls12 := insecureTLSConfig(valid)
 	tls12.MaxVersion = tls.VersionTLS12
@@ -56,7 +56,7 @@ func faultyConfigs(t *testing.T, n *testNode) map[string]*tls.Config {
 		"peer presented 2 certificates, expected exactly one":     insecureTLSConfig(twoCertificates),
 		"invalid certificate: expired at ":                        insecureTLSConfig(expired),
 		"unsupported key type *ecdsa.PublicKey, expected Ed25519": insecureTLSConfig(plainCertificate(t)),
-		"the certificate is not signed by its own key":            insecureTLSConfig(withBrokenSignature(n.Leaf())),
+		"the certificate is not signed by its own key":            insecureTLSConfig(withBrokenSignature(n.Certificate())),
 		"version": tls12,
 		`negotiated application protocol "", expected "h2"`: noALPN,
 	}
@@ -140,7 +140,7 @@ func TestClientAcceptsOnlyExpectedMember(t *testing.T) {
 			{revoked.ID(), revoked, "node " + revoked.ID().String() + ": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
 			var sentCertificate bool
-			config := insecureTLSConfig(c.found.Leaf().Certificate)
+			config := insecureTLSConfig(c.found.Certificate().TLS)
 			config.VerifyConnection = func(s tls.ConnectionState) error {
 				sentCertificate = len(s.PeerCertificates) > 0
 				return nil
@@ -161,7 +161,7 @@ func TestClientVerifiesAgainAfterHandshake(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		serverConfig := insecureTLSConfig(n.Leaf().Certificate)
+		serverConfig := insecureTLSConfig(n.Certificate().TLS)
 		open := &connection{}
 		creds := nw.root.credentialsTo(n.ID())
 		c, s := nw.connPair()
@@ -192,7 +192,7 @@ func TestSessionsAreNotResumed(t *testing.T) {
 		n := nw.newMember("10.0.0.2", pki.Server)
 		for _, port := range []portKind{portGossip, portRegistration} {
 			cache := new(ticketCounter)
-			config := insecureTLSConfig(n.Leaf().Certificate)
+			config := insecureTLSConfig(n.Certificate().TLS)
 			config.ClientSessionCache = cache
 			config.ServerName = "g2g"
 			serverErr, clientErr := nw.runHandshake(nw.root.server(port), func(end *tlsEnd) error {
@@ -231,10 +231,10 @@ func TestHandshakeFailsWithoutCertificate(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.certificate.Store(nil)
-		if err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(insecureTLSConfig(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
+		if err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(insecureTLSConfig(n.Certificate().TLS))); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("server handshake: got %v, want a missing certificate error", err)
 		}
-		if _, err := nw.runHandshake(plainServer(insecureTLSConfig(n.Leaf().Certificate)), nw.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
+		if _, err := nw.runHandshake(plainServer(insecureTLSConfig(n.Certificate().TLS)), nw.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("client handshake: got %v, want a missing certificate error", err)
 		}
 	})
@@ -249,7 +249,7 @@ func TestRegistrationPortRequestsNoCertificate(t *testing.T) {
 		config := insecureTLSConfig()
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			requested = true
-			return &n.Leaf().Certificate, nil
+			return &n.Certificate().TLS, nil
 		}
 		serverErr, clientErr := nw.runHandshake(nw.root.server(portRegistration), plainClient(config))
 		if serverErr != nil || clientErr != nil || requested {

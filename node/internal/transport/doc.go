@@ -21,6 +21,6 @@ import "github.com/g2g-net/g2g/pki"
 // and the trust data at every call, so changes need no restart. The methods must be cheap and safe
 // for concurrent use, and must not return nil once connections are possible.
 type Source interface {
-	Leaf() *pki.Leaf
+	Certificate() *pki.Certificate
 	Trust() *pki.Trust
 }

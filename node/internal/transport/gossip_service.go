@@ -95,10 +95,10 @@ func (s *GossipService) serve(ctx context.Context, pb any) (any, error) {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if join, ok := req.(gossip.JoinRequest); ok {
-		if join.Contact.ID != member.ID {
+		if join.MemberRecord.ID != member.ID {
 			return nil, status.Error(codes.InvalidArgument, "read join: the contact is not the caller's")
 		}
-		if err := join.Contact.CheckRelease(); err != nil {
+		if err := join.MemberRecord.CheckRelease(); err != nil {
 			_, _ = s.Handler.Receive(ctx, member.ID, join) // so that the node reports the member; it is refused in any case
 			return nil, refuse(gossippb.Gossip_Join_FullMethodName, err.Error())
 		}
@@ -246,12 +246,12 @@ func Rejected(err error) (why string, rejected bool) {
 // Unreached reports whether a call failed for lack of a connection.
 func Unreached(err error) bool { return status.Code(err) == codes.Unavailable }
 
-// LeafRefused reports whether a peer rejected a call only because of this node's certificate epoch.
-func LeafRefused(err error) bool { return status.Code(err) == codes.Unauthenticated }
+// CertificateRefused reports whether a peer rejected a call only because of this node's certificate epoch.
+func CertificateRefused(err error) bool { return status.Code(err) == codes.Unauthenticated }
 
 // AskClaim asks the nominator on conn to decide a claim. A refusal is a *pki.Refusal.
 func AskClaim(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, nominator pki.ID, reg wire.Registration) (pki.Chain, error) {
-	pb, err := gossippb.NewGossipClient(conn).Claim(ctx, wire.EncodeClaim(reg.Claim, reg.Contact))
+	pb, err := gossippb.NewGossipClient(conn).Claim(ctx, wire.EncodeClaim(reg.Claim, reg.MemberRecord))
 	if err != nil {
 		return pki.Chain{}, err
 	}

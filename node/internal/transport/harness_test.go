@@ -74,7 +74,7 @@ type testNode struct {
 	chain       pki.Chain
 	network     pki.NetworkID
 	host        *memnet.Host
-	certificate atomic.Pointer[pki.Leaf]
+	certificate atomic.Pointer[pki.Certificate]
 	trust       atomic.Pointer[pki.Trust]
 	registry    *Registry
 	gate        *Gate
@@ -82,9 +82,9 @@ type testNode struct {
 	address     string // set by serve
 }
 
-func (n *testNode) Leaf() *pki.Leaf   { return n.certificate.Load() }
-func (n *testNode) Trust() *pki.Trust { return n.trust.Load() }
-func (n *testNode) ID() pki.ID        { return n.identity.ID() }
+func (n *testNode) Certificate() *pki.Certificate { return n.certificate.Load() }
+func (n *testNode) Trust() *pki.Trust             { return n.trust.Load() }
+func (n *testNode) ID() pki.ID                    { return n.identity.ID() }
 
 // newNonMember returns a node whose certificate has no network and no chain.
 func (nw *testNetwork) newNonMember(ip string) *testNode {
@@ -119,11 +119,11 @@ func (n *testNode) becomeMember() {
 // issueCertificate replaces the node's certificate.
 func (n *testNode) issueCertificate(epoch uint64, life time.Duration) {
 	n.nw.t.Helper()
-	leaf, err := pki.MintLeaf(rand.Reader, n.identity, n.network, n.chain, epoch, time.Now(), life)
+	cert, err := pki.MintCertificate(rand.Reader, n.identity, n.network, n.chain, epoch, time.Now(), life)
 	if err != nil {
 		n.nw.t.Fatal(err)
 	}
-	n.certificate.Store(leaf)
+	n.certificate.Store(cert)
 }
 
 // revokeCertificates makes this node reject the certificates of id below minEpoch. It replaces any earlier
@@ -199,7 +199,7 @@ func (n *testNode) gossipClient(other *testNode) gossippb.GossipClient {
 func (n *testNode) dialUnverified(other *testNode) *grpc.ClientConn {
 	n.nw.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+other.address, grpc.WithContextDialer(n.host.Dial), grpc.WithTransportCredentials(
-		credentials.NewTLS(insecureTLSConfig(n.Leaf().Certificate))))
+		credentials.NewTLS(insecureTLSConfig(n.Certificate().TLS))))
 	if err != nil {
 		n.nw.t.Fatal(err)
 	}

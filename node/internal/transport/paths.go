@@ -127,7 +127,7 @@ type DialFailure struct {
 	Reason reason.Code
 }
 
-// dialLog holds the [Dials] of at most MaxLeaves peers.
+// dialLog holds the [Dials] of at most MaxCertificates peers.
 type dialLog struct {
 	mu    sync.Mutex
 	peers map[pki.ID]*Dials
@@ -137,7 +137,7 @@ type dialLog struct {
 func (l *dialLog) of(id pki.ID) *Dials {
 	if l.peers[id] == nil {
 		for other := range l.peers { // evict an arbitrary peer
-			if len(l.peers) < MaxLeaves {
+			if len(l.peers) < MaxCertificates {
 				break
 			}
 			delete(l.peers, other)

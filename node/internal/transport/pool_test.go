@@ -280,15 +280,15 @@ func TestRedialPresentsCurrentCertificates(t *testing.T) {
 		n.issueCertificate(2, time.Hour)
 		nw.root.issueCertificate(3, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 1 {
+		if claims, _ := nw.root.registry.Certificate(n.ID()); claims.Epoch != 1 {
 			t.Errorf("the caller's epoch before Redial is %d, want 1", claims.Epoch)
 		}
 		n.pool.Redial(nw.root.ID())
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 2 {
+		if claims, _ := nw.root.registry.Certificate(n.ID()); claims.Epoch != 2 {
 			t.Errorf("the caller's epoch is %d, want 2", claims.Epoch)
 		}
-		if claims, _ := n.registry.Leaf(nw.root.ID()); claims.Epoch != 3 {
+		if claims, _ := n.registry.Certificate(nw.root.ID()); claims.Epoch != 3 {
 			t.Errorf("the server's epoch is %d, want 3", claims.Epoch)
 		}
 		close(finishPush)

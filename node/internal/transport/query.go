@@ -244,7 +244,7 @@ func (p *Pool) Warm(id pki.ID) bool {
 func (p *Pool) Links() (links []fanout.Link) {
 	for _, c := range p.Clients() {
 		if c.Gossip == connectivity.Ready {
-			links = append(links, fanout.Link{Peer: [8]byte(c.ID[:8]), Latency: c.Latency.Distance})
+			links = append(links, fanout.Link{Peer: [8]byte(c.ID[:8]), Latency: c.Latency.RTT})
 		}
 	}
 	return links

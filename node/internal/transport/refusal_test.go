@@ -15,8 +15,8 @@ import (
 
 // learnEviction makes n treat the peer as evicted by the founder key.
 func (n *testNode) learnEviction(peer *testNode) {
-	eviction := pki.Ruling{Sealer: n.nw.founder.Key(), Node: peer.ID(), Out: true, Version: 1}
-	n.trust.Store(&pki.Trust{Genesis: n.nw.genesis, Rulings: pki.NewRulings([]pki.Ruling{eviction})})
+	eviction := pki.Revocation{Signer: n.nw.founder.Key(), Node: peer.ID(), Out: true, Version: 1}
+	n.trust.Store(&pki.Trust{Genesis: n.nw.genesis, Revocations: pki.NewRevocations([]pki.Revocation{eviction})})
 }
 
 // Rejected recognizes an eviction by the status detail alone, and by the message alone, which is all that gRPC keeps

@@ -25,15 +25,15 @@ const registerTimeout = 60 * time.Second
 // An Acceptor is the node's side of the registration port.
 type Acceptor interface {
 	// Network returns the genesis record and the member record to present to an unauthenticated client.
-	Network() (pki.Genesis, *view.Contact, error)
+	Network() (pki.Genesis, *view.MemberRecord, error)
 	// Accept finds the nominator and returns its decision. proven reports whether the token was
 	// verified, even if err is not nil. A refusal is a *pki.Refusal.
 	Accept(ctx context.Context, reg wire.Registration, observed string) (chain pki.Chain, proven bool, err error)
 	// Peers returns the member records to introduce to a joining node.
-	Peers(ctx context.Context, joiner pki.ID) []*view.Contact
+	Peers(ctx context.Context, joiner pki.ID) []*view.MemberRecord
 	// DialBack receives the member record of a joining node whose ports are open. If that node is
 	// in server mode, DialBack dials it, runs an exchange and then gossips the record.
-	DialBack(ctx context.Context, record *view.Contact, observed string) error
+	DialBack(ctx context.Context, record *view.MemberRecord, observed string) error
 }
 
 // RegistrationService implements the gRPC service on the registration port.
@@ -52,7 +52,7 @@ func (s *RegistrationService) AddTo(server *grpc.Server) {
 type registering struct {
 	*RegistrationService
 	stream   grpc.BidiStreamingServer[gossippb.RegisterRequest, gossippb.RegisterResponse]
-	record   *view.Contact // the acceptor's own
+	record   *view.MemberRecord // the acceptor's own
 	nonce    [pki.NonceSize]byte
 	exporter [pki.ExporterSize]byte
 	observed string
@@ -98,7 +98,7 @@ func (r *registering) welcome() error {
 		return status.Error(codes.Internal, "register: internal error")
 	}
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Welcome{Welcome: &gossippb.RegisterWelcome{
-		Protocol: wire.ProtocolVersion, Genesis: genesis.Bytes(), Contact: wire.Envelope(r.record.Sealed),
+		Protocol: wire.ProtocolVersion, Genesis: genesis.Bytes(), Contact: wire.Envelope(r.record.Envelope),
 		Nonce: r.nonce[:], TimeMs: time.Now().UnixMilli(),
 	}}})
 }
@@ -116,7 +116,7 @@ func (r *registering) claim() (wire.Registration, error) {
 	if err != nil {
 		return wire.Registration{}, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if err := checkJoinerRelease(reg.Contact); err != nil {
+	if err := checkJoinerRelease(reg.MemberRecord); err != nil {
 		return wire.Registration{}, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return reg, nil
@@ -124,7 +124,7 @@ func (r *registering) claim() (wire.Registration, error) {
 
 // checkJoinerRelease returns an error if a joining node runs a release before 0.8. Such a node advises a new token
 // after every refusal, so the error says that none is needed.
-func checkJoinerRelease(joiner *view.Contact) error {
+func checkJoinerRelease(joiner *view.MemberRecord) error {
 	if err := joiner.CheckRelease(); err != nil {
 		return fmt.Errorf("%w, and then join with the same token, which was not used", err)
 	}
@@ -142,8 +142,8 @@ func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 		return status.Error(codes.ResourceExhausted, err.Error())
 	}
 	admitted := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: r.observed}
-	for _, c := range r.Acceptor.Peers(ctx, reg.Contact.ID) {
-		admitted.Contacts = append(admitted.Contacts, wire.Envelope(c.Sealed))
+	for _, c := range r.Acceptor.Peers(ctx, reg.MemberRecord.ID) {
+		admitted.Contacts = append(admitted.Contacts, wire.Envelope(c.Envelope))
 	}
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Admitted{Admitted: admitted}})
 }
@@ -177,11 +177,11 @@ func (r *registering) ready(ctx context.Context, reg wire.Registration) error {
 	if req.GetReady() == nil {
 		return status.Error(codes.InvalidArgument, "register: ready follows the admission")
 	}
-	record, err := r.Gate.Contact(time.Now(), req.GetReady().GetContact())
+	record, err := r.Gate.MemberRecord(time.Now(), req.GetReady().GetContact())
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	if record.ID != reg.Contact.ID {
+	if record.ID != reg.MemberRecord.ID {
 		return status.Error(codes.InvalidArgument, "register: another node is ready than was admitted")
 	}
 	done := &gossippb.RegisterDone{}

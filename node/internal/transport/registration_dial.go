@@ -37,17 +37,17 @@ var (
 // certificate. It verifies that certificate and its network, but the caller must check membership.
 // The connection never reconnects, so the result stays accurate. ctx and helloTimeout bound only the
 // dial and handshake. The zero network matches any.
-func DialRegistration(ctx context.Context, dial Dialer, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
+func DialRegistration(ctx context.Context, dial Dialer, address string, network pki.Pin) (*grpc.ClientConn, pki.CertificateClaims, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := dial(ctx, address)
 	if err != nil {
-		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w: %w", ErrUnreachable, err)
+		return nil, pki.CertificateClaims{}, fmt.Errorf("register: %w: %w", ErrUnreachable, err)
 	}
 	conn, claims, err := registrationHandshake(ctx, raw, tlsConfig(), network)
 	if err != nil {
 		_ = raw.Close()
-		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
+		return nil, pki.CertificateClaims{}, fmt.Errorf("register: %w", err)
 	}
 	client, err := singleConnClient(ctx, conn)
 	if err != nil {
@@ -57,7 +57,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 		if _, alert := conn.Read(make([]byte, 1)); base.CertificateRequired(alert) {
 			err = ErrGossipPort
 		}
-		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
+		return nil, pki.CertificateClaims{}, fmt.Errorf("register: %w", err)
 	}
 	return client, claims, nil
 }
@@ -94,8 +94,8 @@ func singleConnClient(ctx context.Context, conn net.Conn, options ...grpc.DialOp
 // zero network matches any.
 func registrationHandshake(
 	ctx context.Context, raw net.Conn, config *tls.Config, network pki.Pin,
-) (*tls.Conn, pki.LeafClaims, error) {
-	var claims pki.LeafClaims
+) (*tls.Conn, pki.CertificateClaims, error) {
+	var claims pki.CertificateClaims
 	var certErr error
 	config.VerifyConnection = func(s tls.ConnectionState) error {
 		claims, certErr = verifyCert(s)
@@ -108,10 +108,10 @@ func registrationHandshake(
 	err := handshake(ctx, conn)
 	// A rejected certificate must not be reported as an unreachable node.
 	if certErr != nil {
-		return nil, pki.LeafClaims{}, certErr
+		return nil, pki.CertificateClaims{}, certErr
 	}
 	if err != nil {
-		return nil, pki.LeafClaims{}, handshakeFailure(err)
+		return nil, pki.CertificateClaims{}, handshakeFailure(err)
 	}
 	return conn, claims, nil
 }

@@ -33,18 +33,18 @@ var ErrUndecided = fmt.Errorf("%w", ErrRefused)
 type Joining struct {
 	Identity *pki.Identity
 	Token    pki.Token
-	// Contact returns the node's member record, still without a chain. It is called once the
+	// MemberRecord returns the node's member record, still without a chain. It is called once the
 	// network is verified.
-	Contact func(genesis pki.Genesis) (*view.Contact, error)
+	MemberRecord func(genesis pki.Genesis) (*view.MemberRecord, error)
 	// Admitted persists the admission, opens the gossip port and returns the member record with its
 	// chain.
-	Admitted func(ctx context.Context, in Admission) (*view.Contact, error)
+	Admitted func(ctx context.Context, in Admission) (*view.MemberRecord, error)
 }
 
 // Admission is what a joining node receives from the acceptor.
 type Admission struct {
 	Genesis  pki.Genesis
-	Acceptor *view.Contact
+	Acceptor *view.MemberRecord
 	wire.Admitted
 }
 
@@ -56,7 +56,7 @@ type Outcome struct {
 
 // Peek fetches an acceptor's genesis and member records without registering. An acceptor uses it to
 // find a nominator that it does not know.
-func Peek(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (wire.Welcome, error) {
+func Peek(ctx context.Context, conn *grpc.ClientConn, cert pki.CertificateClaims, network pki.Pin) (wire.Welcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	_, welcome, err := sendHello(ctx, conn, cert, network)
@@ -66,7 +66,7 @@ func Peek(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, netwo
 // sendHello sends the hello, which reveals nothing sensitive, and verifies the acceptor. It checks
 // the genesis record against the pin, the chain against the genesis record, the certificate against
 // the chain, and the member record against the certificate. It refuses an acceptor that runs a release before 0.8.
-func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (gossippb.Registration_RegisterClient, wire.Welcome, error) {
+func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.CertificateClaims, network pki.Pin) (gossippb.Registration_RegisterClient, wire.Welcome, error) {
 	stream, err := gossippb.NewRegistrationClient(conn).Register(ctx)
 	if err != nil {
 		return nil, wire.Welcome{}, remote(err)
@@ -92,18 +92,18 @@ func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, 
 		err = fmt.Errorf("register: %w: cannot verify the remote node's membership: %w", ErrRefused, err)
 	case acceptor.Mode() != pki.Server:
 		err = fmt.Errorf("register: %w: the remote node is in %s mode and cannot admit nodes", ErrRefused, acceptor.Mode())
-	case acceptor.ID != welcome.Contact.ID:
+	case acceptor.ID != welcome.MemberRecord.ID:
 		err = fmt.Errorf("register: %w: the remote node sent the member record of %s, but its certificate belongs to %s",
-			ErrRefused, welcome.Contact.ID.Short(), acceptor.ID.Short())
-	case welcome.Contact.OldRelease():
-		err = fmt.Errorf("register: %w: %w", ErrRefused, welcome.Contact.CheckRelease())
+			ErrRefused, welcome.MemberRecord.ID.Short(), acceptor.ID.Short())
+	case welcome.MemberRecord.OldRelease():
+		err = fmt.Errorf("register: %w: %w", ErrRefused, welcome.MemberRecord.CheckRelease())
 	}
 	return stream, welcome, err
 }
 
 // Register runs the joining node's side of a registration, on a connection whose certificate has
 // been verified. It sends nothing sensitive until it has verified the acceptor's membership.
-func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j Joining) (Outcome, error) {
+func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.CertificateClaims, j Joining) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 
@@ -125,7 +125,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 		return Outcome{}, fmt.Errorf("register: %w", err)
 	}
 
-	ready := &gossippb.RegisterReady{Contact: wire.Envelope(record.Sealed)}
+	ready := &gossippb.RegisterReady{Contact: wire.Envelope(record.Envelope)}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: ready}})
 	out := Outcome{Admission: admission}
 	// The node has been admitted by now, so a failure from here on is only a warning.
@@ -142,7 +142,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 // claim signs the transcript with the token and the identity key, sends it and returns the
 // decision.
 func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j Joining) (Admission, error) {
-	record, err := j.Contact(welcome.Genesis)
+	record, err := j.MemberRecord(welcome.Genesis)
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
@@ -151,13 +151,13 @@ func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j 
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
-	binding := wire.Bind(welcome.Genesis.Network(), welcome.Contact.ID, exporter, welcome.Nonce, j.Token.ID(), record)
-	tokenSeal, identitySeal, err := j.Token.Claim(j.Identity, binding)
+	binding := wire.Bind(welcome.Genesis.Network(), welcome.MemberRecord.ID, exporter, welcome.Nonce, j.Token.ID(), record)
+	tokenSignature, identitySignature, err := j.Token.Claim(j.Identity, binding)
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
 
-	c := pki.Claim{Binding: binding, Nominator: j.Token.Nominator, TokenKey: j.Token.Key(), JoinerKey: j.Identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal}
+	c := pki.Claim{Binding: binding, Nominator: j.Token.Nominator, TokenKey: j.Token.Key(), JoinerKey: j.Identity.Key(), TokenSignature: tokenSignature, IdentitySignature: identitySignature}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, record, j.Token)}})
 	resp, err := stream.Recv()
 	if err != nil {
@@ -169,7 +169,7 @@ func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j 
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w: %w", ErrRefused, err)
 	}
-	return Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: admitted}, nil
+	return Admission{Genesis: welcome.Genesis, Acceptor: welcome.MemberRecord, Admitted: admitted}, nil
 }
 
 // remote converts the status of a registration to an error that callers can match.

@@ -163,7 +163,7 @@ func TestDialRegistrationFails(t *testing.T) {
 					return
 				}
 				if afterHandshake {
-					_ = plainServer(insecureTLSConfig(nw.root.Leaf().Certificate))(&tlsEnd{c})
+					_ = plainServer(insecureTLSConfig(nw.root.Certificate().TLS))(&tlsEnd{c})
 				}
 				_ = c.Close()
 			}()
@@ -247,7 +247,7 @@ func TestManInTheMiddleChangesExporterValue(t *testing.T) {
 			if err != nil {
 				return
 			}
-			splice(tls.Server(in, insecureTLSConfig(middle.Leaf().Certificate)), tls.Client(out, insecureTLSConfig()))
+			splice(tls.Server(in, insecureTLSConfig(middle.Certificate().TLS)), tls.Client(out, insecureTLSConfig()))
 		}()
 		stream := nw.newNonMember("10.0.0.2").register(middle)
 		ours, err := Exporter(stream.Context())

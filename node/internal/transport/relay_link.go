@@ -55,11 +55,11 @@ const (
 
 // A RelayLink makes a node reachable through one relay.
 type RelayLink struct {
-	Config  PoolConfig
-	Port    *Port
-	Relay   atomic.Pointer[view.Contact] // the relay's latest member record
-	Contact func() *view.Contact         // returns this node's member record
-	Up      func(gossip.RelayState)      // is called when the relay accepts the node, and with each change
+	Config       PoolConfig
+	Port         *Port
+	Relay        atomic.Pointer[view.MemberRecord] // the relay's latest member record
+	MemberRecord func() *view.MemberRecord         // returns this node's member record
+	Up           func(gossip.RelayState)           // is called when the relay accepts the node, and with each change
 
 	Restarts <-chan struct{} // is closed when the node is about to restart; may be nil
 
@@ -82,7 +82,7 @@ func (e *RelayError) Error() string { return e.Reason }
 
 // A relayStream is one call of the Relay method, on a connection of its own.
 type relayStream struct {
-	cert   *pki.Leaf
+	cert   *pki.Certificate
 	opened time.Time
 	ended  chan error
 }
@@ -124,7 +124,7 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 			// Open a new stream after a certificate rotation, because the relay checks this node's membership by the
 			// stream's certificate, and after connections were lost, because only a new stream can report them.
 			// The relay then ends the old stream.
-			if l.Config.Source.Leaf() != current.cert || l.Config.Registry.lostVia(l.Relay.Load().Addresses, false) != nil {
+			if l.Config.Source.Certificate() != current.cert || l.Config.Registry.lostVia(l.Relay.Load().Addresses, false) != nil {
 				current, err = l.open(ctx)
 			}
 		}
@@ -140,7 +140,7 @@ func relayRestarts(err error) bool {
 
 // open starts a stream and waits until the relay has accepted it.
 func (l *RelayLink) open(ctx context.Context) (*relayStream, error) {
-	s := &relayStream{cert: l.Config.Source.Leaf(), opened: time.Now(), ended: make(chan error, 1)}
+	s := &relayStream{cert: l.Config.Source.Certificate(), opened: time.Now(), ended: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	timeout := time.AfterFunc(relayOpenTimeout, cancel)
 	defer timeout.Stop()
@@ -174,7 +174,7 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	}
 
 	lost := l.Config.Registry.lostVia(l.Relay.Load().Addresses, true)
-	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.Contact().Sealed), Lost: lost}) // Recv reports a failure
+	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.MemberRecord().Envelope), Lost: lost}) // Recv reports a failure
 	resp, err := stream.Recv()
 	if err != nil {
 		return err
@@ -230,7 +230,7 @@ func (l *RelayLink) test(ctx context.Context, address string) error {
 	}
 	attempt, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.Contact().ID, via: address}
+	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.MemberRecord().ID, via: address}
 	if err := self.find(attempt, l.Config.Dial, address); err != nil {
 		// A firewall may drop plain pickups, so try once more with pickups over TLS.
 		if l.stuck.Load() && !l.useTLS.Swap(true) {
@@ -263,7 +263,7 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		conn := secured.Conn
-		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(relayKeepalive(l.Contact())))
+		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(relayKeepalive(l.MemberRecord())))
 		if err != nil {
 			_ = conn.Close()
 			return relayConn{}, err
@@ -279,7 +279,7 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 
 // relayKeepalive returns the keepalive of a member's stream to its relay. A quiet member accepts that it notices a dead
 // relay later, because these pings are the largest part of its traffic.
-func relayKeepalive(self *view.Contact) keepalive.ClientParameters {
+func relayKeepalive(self *view.MemberRecord) keepalive.ClientParameters {
 	idle := min(max(relayPing, self.QuietPace()), quietRelayPing)
 	return keepalive.ClientParameters{Time: idle, Timeout: relayPingTimeout}
 }

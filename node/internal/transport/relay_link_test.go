@@ -15,7 +15,7 @@ func TestRelayPingFollowsAQuietPace(t *testing.T) {
 		30 * time.Second: 25 * time.Second,
 		10 * time.Minute: 25 * time.Second,
 	} {
-		if got := relayKeepalive(&view.Contact{Interval: interval, Period: interval}).Time; got != want {
+		if got := relayKeepalive(&view.MemberRecord{Interval: interval, Period: interval}).Time; got != want {
 			t.Errorf("with intervals of %s, the stream is pinged after %s, want %s", interval, got, want)
 		}
 	}

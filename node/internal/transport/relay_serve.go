@@ -20,7 +20,7 @@ type Relaying struct {
 	RegisterPort uint16
 
 	// Attached and Detached are called when a member starts and stops using this node as its relay.
-	Attached func(*view.Contact)
+	Attached func(*view.MemberRecord)
 	Detached func(pki.ID)
 }
 
@@ -35,7 +35,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if err != nil {
 		return err
 	}
-	record, err := s.Gate.Contact(time.Now(), first.GetContact())
+	record, err := s.Gate.MemberRecord(time.Now(), first.GetContact())
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}

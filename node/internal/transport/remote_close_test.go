@@ -38,7 +38,7 @@ func TestDroppedHandshakeIsNoExit(t *testing.T) {
 				testutil.Must(pool.Conn(peer.ID(), []string{listener.Addr().String()})).Connect()
 
 				raw := testutil.Must(listener.Accept())
-				c.serve(raw, tls.Server(raw, insecureTLSConfig(peer.Leaf().Certificate)))
+				c.serve(raw, tls.Server(raw, insecureTLSConfig(peer.Certificate().TLS)))
 				settle()
 				_ = raw.Close()
 				settle()

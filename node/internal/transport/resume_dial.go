@@ -176,7 +176,7 @@ func (s *resumable) testAlternative() {
 		return
 	}
 
-	if isSelf := id == s.pool.config.Source.Leaf().Claims.ID; !isSelf {
+	if isSelf := id == s.pool.config.Source.Certificate().Claims.ID; !isSelf {
 		ctx, cancel := context.WithTimeout(s.open, handshakeTimeout)
 		defer cancel()
 		conn, err := s.pool.Conn(id, s.registry.Resumer.Paths(ctx, id))

@@ -74,7 +74,7 @@ func (p *resumablePair) breakCarrier() { p.connection(p.caller).entry.onPath().e
 
 // attachAs sends the hello that the caller would, with a node's certificate, and returns the status of the answer.
 func (p *resumablePair) attachAs(n *testNode) (status byte) {
-	config := insecureTLSConfig(n.Leaf().Certificate)
+	config := insecureTLSConfig(n.Certificate().TLS)
 	config.NextProtos = []string{resumeProtocol, attachMarker}
 	conn := tls.Client(testutil.Must(n.host.Dial(p.t.Context(), p.provider.address)), config)
 	defer conn.NetConn().Close()
@@ -107,7 +107,7 @@ func TestOnlyItsCallerAttachesToAConnection(t *testing.T) {
 func TestNonMemberGetsNoResumableConnection(t *testing.T) {
 	runResumable(t, &echo{}, func(p *resumablePair) {
 		outsider := p.newNonMember("10.0.0.4")
-		config := insecureTLSConfig(outsider.Leaf().Certificate)
+		config := insecureTLSConfig(outsider.Certificate().TLS)
 		config.NextProtos = []string{resumeProtocol}
 		conn := tls.Client(testutil.Must(outsider.host.Dial(p.t.Context(), p.provider.address)), config)
 		defer conn.Close()
@@ -145,7 +145,7 @@ func TestRevokingAnyCarriersCertificateEndsTheConnection(t *testing.T) {
 	// Its revocation would otherwise miss the connection once that carrier has been replaced.
 	t.Run("an older one cannot attach", func(t *testing.T) {
 		runResumable(t, &echo{}, func(p *resumablePair) {
-			older := p.caller.Leaf()
+			older := p.caller.Certificate()
 			p.caller.issueCertificate(2, time.Hour)
 			p.channel.Reset()
 			_ = p.stream.CloseSend()

@@ -90,7 +90,7 @@ type ServerConfig struct {
 
 	// OldRelease, if not nil, reports whether a certificate is known to belong to a node that runs a release before
 	// 0.8. It must not block.
-	OldRelease func(pki.LeafClaims) bool
+	OldRelease func(pki.CertificateClaims) bool
 }
 
 // Limits are the sizes that apply to the calls of programs. Zero fields select the defaults.

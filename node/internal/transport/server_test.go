@@ -160,7 +160,7 @@ func TestCertificateRotationFailsNoCall(t *testing.T) {
 			}
 			for _, r := range []*Registry{n.registry, nw.root.registry} {
 				for _, id := range []pki.ID{n.ID(), nw.root.ID()} {
-					if claims, ok := r.Leaf(id); ok {
+					if claims, ok := r.Certificate(id); ok {
 						seenCertificates[claims.Hash] = true
 					}
 				}

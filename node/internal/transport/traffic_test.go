@@ -86,11 +86,11 @@ func TestVerifiedCertificatesAreCached(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		r := nw.root.registry
-		r.remember(n.Leaf().Claims)
+		r.remember(n.Certificate().Claims)
 		stateWith := func(raw []byte) tls.ConnectionState {
 			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2Protocol, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
 		}
-		raw := n.Leaf().Certificate.Certificate[0]
+		raw := n.Certificate().TLS.Certificate[0]
 		if claims, err := r.verifyCert(stateWith(raw)); err != nil || claims.ID != n.ID() {
 			t.Errorf("remembered certificate: got %v, %v; want %v", claims.ID, err, n.ID())
 		}
@@ -104,13 +104,13 @@ func TestVerifiedCertificatesAreCached(t *testing.T) {
 		if _, err := r.verifyCert(resumed); err == nil {
 			t.Error("a resumed session was accepted")
 		}
-		advance(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
+		advance(time.Until(n.Certificate().Claims.NotAfter.Add(2 * pki.Tolerance)))
 		if claims, err := r.verifyCert(stateWith(raw)); err == nil || claims.ID == n.ID() {
 			t.Errorf("expired certificate: got %v, %v; want an error and no claims", claims.ID, err)
 		}
-		old := n.Leaf().Claims
+		old := n.Certificate().Claims
 		n.issueCertificate(9, time.Hour)
-		r.remember(n.Leaf().Claims)
+		r.remember(n.Certificate().Claims)
 		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.certs) {
 			t.Errorf("after rotation: got %d hashes for %d certificates, want the old hash removed", len(r.owners), len(r.certs))
 		}

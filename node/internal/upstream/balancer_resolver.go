@@ -149,7 +149,7 @@ func (pr *peerResolver) peerAt(position int, p gossip.Place) peer {
 		t.Tier = -p.Rank // the nearest group has the highest rank
 	}
 	if p.Rank != latency.Unmeasured {
-		t.RTT = max(p.Distance, 1) // zero would mean unmeasured
+		t.RTT = max(p.RTT, 1) // zero would mean unmeasured
 	}
 	return t
 }

@@ -14,7 +14,7 @@ func TestServiceCacheIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var cache serviceCache
 		defer cache.close()
-		create := func() *Upstream { return New(Config{}, config.Passage{}, nil) }
+		create := func() *Upstream { return New(Config{}, config.Rule{}, nil) }
 		busy, releaseBusy := cache.acquire("busy", create)
 		oldest, release := cache.acquire("oldest", create)
 		release(true)

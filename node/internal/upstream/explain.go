@@ -31,7 +31,7 @@ func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	for _, p := range known {
 		gone := p.Mode != pki.Server || p.State == view.Left || p.State == view.Evicted
 		if !gone && !slices.ContainsFunc(peers, func(q gossip.Place) bool { return q.ID == p.ID }) {
-			peers = append(peers, PlaceOf(p.Contact))
+			peers = append(peers, PlaceOf(p.MemberRecord))
 			absent[p.ID] = &p.Entry
 		}
 	}
@@ -202,7 +202,7 @@ func (u *Upstream) tags() string {
 
 // unusedOwnRoute returns the node itself if it would be a provider but for the setting local, and perhaps the allow list.
 func (u *Upstream) unusedOwnRoute() (own gossip.Place, ok bool) {
-	if IncludesSelf(u.Passage) || u.Address == "" { // a connection without a rule has no such setting
+	if IncludesSelf(u.Rule) || u.Address == "" { // a connection without a rule has no such setting
 		return gossip.Place{}, false
 	}
 

@@ -30,11 +30,11 @@ func randomUpstream(t *testing.T, random *rand.Rand) *Upstream {
 	}
 	n.own, n.order = &n.order[0], n.order[1:]
 
-	db := config.Passage{
+	db := config.Rule{
 		Service: oneOf(random, "db", "db?env=prod"), Address: "127.0.0.1:0", Local: oneOf(random, false, true),
 		Allow: oneOf(random, config.Allow("*"), config.Allow(pki.ID{2}.String(), pki.ID{3}.String(), "role:db")),
 	}
-	return n.upstream(t, oneOf(random, db, config.Passage{Service: HealthService, Address: db.Address, Allow: config.Allow("*")}), db)
+	return n.upstream(t, oneOf(random, db, config.Rule{Service: HealthService, Address: db.Address, Allow: config.Allow("*")}), db)
 }
 
 // The error of a call blames what g2g why puts first, and neither blames a member that the forward is not meant for.
@@ -77,7 +77,7 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 
 // A new reason needs its own words.
 func TestEveryReasonIsExplained(t *testing.T) {
-	u := new(fakeNode).upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
+	u := new(fakeNode).upstream(t, config.Rule{Service: "db", Allow: config.Allow("*")})
 	general := u.explain(gossip.Place{}, pki.Chain{}, 0).Message
 	for r := NoOffer; r <= Unhealthy; r <<= 1 {
 		if got := u.explain(gossip.Place{}, pki.Chain{}, r).Message; got == general && !r.Has(NotMeant) {

@@ -38,7 +38,7 @@ func (h *Holder) Set(u *Upstream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	old := h.now
-	if old != nil && old.Passage == u.Passage && old.filter.Equal(u.filter) {
+	if old != nil && old.Rule == u.Rule && old.filter.Equal(u.filter) {
 		return
 	}
 	if old != nil {

@@ -80,7 +80,7 @@ func ForService(selector string, list config.AllowList) Filter {
 }
 
 // ForRule returns the filter of a forward. portRules holds all rules on its port, and may be nil.
-func ForRule(rule config.Passage, portRules []config.Passage) Filter {
+func ForRule(rule config.Rule, portRules []config.Rule) Filter {
 	f := ForService(rule.Service, rule.Allow)
 	f.Protocol = cmp.Or(rule.Protocol, config.ProtocolGRPC)
 	if f.Protocol == config.ProtocolHTTPProxy {

@@ -29,8 +29,8 @@ func withoutRoles(id pki.ID) allow.Member { return allow.Member{ID: id} }
 // disqualified returns a filter, and a member that fails it in exactly the given ways. It reports false if none can.
 func disqualified(by Reasons) (f Filter, p gossip.Place, m allow.Member, ok bool) {
 	id := pki.ID{1}
-	rule := config.Passage{Service: HealthService + "?env=prod", Allow: config.Allow(id.String(), "role:db")}
-	f = ForRule(rule, []config.Passage{rule, {Service: "db", Allow: config.Allow("*")}})
+	rule := config.Rule{Service: HealthService + "?env=prod", Allow: config.Allow(id.String(), "role:db")}
+	f = ForRule(rule, []config.Rule{rule, {Service: "db", Allow: config.Allow("*")}})
 	p = gossip.Place{ID: id, Tags: map[string]string{"env": "prod"}}
 	p.Offers = []view.Offer{{Name: HealthService}, {Name: "db", Flags: view.OfferUnhealthy}}
 
@@ -95,7 +95,7 @@ func TestWhichMembersAFilterAccepts(t *testing.T) {
 		offering(4, "down", view.OfferTCP|view.OfferUnhealthy), {ID: pki.ID{5}, Name: "bare"},
 	}
 	rule := func(service, protocol string) Filter {
-		return ForRule(config.Passage{Service: service, Protocol: protocol, Allow: config.Allow("*")}, nil)
+		return ForRule(config.Rule{Service: service, Protocol: protocol, Allow: config.Allow("*")}, nil)
 	}
 	for _, c := range []struct {
 		name   string
@@ -139,7 +139,7 @@ func TestOnlyPossibleProvidersPreventCompression(t *testing.T) {
 func TestReflectionNeedsEveryServiceOfThePort(t *testing.T) {
 	const reflection = "grpc.reflection.v1.ServerReflection"
 	everyone := config.Allow("*")
-	rules := []config.Passage{{Service: reflection, Allow: everyone}, {Service: "cart", Allow: everyone}, {Service: "bank", Allow: everyone}}
+	rules := []config.Rule{{Service: reflection, Allow: everyone}, {Service: "cart", Allow: everyone}, {Service: "bank", Allow: everyone}}
 	offering := func(name string, services ...string) gossip.Place {
 		return gossip.Place{Name: name, Offers: lists.Map(services, func(s string) view.Offer { return view.Offer{Name: s} })}
 	}

@@ -39,7 +39,7 @@ func OfferOf(p gossip.Place, service string) view.Offer {
 }
 
 // PlaceOf returns a member that is not in the query order as a provider.
-func PlaceOf(c *view.Contact) gossip.Place {
+func PlaceOf(c *view.MemberRecord) gossip.Place {
 	return gossip.Place{
 		ID: c.ID, Name: c.Name, Rank: latency.Unmeasured, Addresses: c.Addresses, Relays: c.Relays,
 		Serves: c.Serves, Offers: c.AllOffers(), Tags: pki.TagMap(c.Tags),
@@ -48,6 +48,6 @@ func PlaceOf(c *view.Contact) gossip.Place {
 
 // IncludesSelf reports whether a forward uses the node's own route. The protocols grpc and tcp need a setting for that, because
 // a peer-to-peer program may rely on reaching another member.
-func IncludesSelf(rule config.Passage) bool {
+func IncludesSelf(rule config.Rule) bool {
 	return rule.Local || rule.Protocol == config.ProtocolGRPCApp || rule.Protocol == config.ProtocolHTTPProxy
 }

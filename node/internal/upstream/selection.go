@@ -32,7 +32,7 @@ const (
 
 // selection describes a connection to the upstream's providers.
 func (u *Upstream) selection(use Use) Selection {
-	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: IncludesSelf(u.Passage)}
+	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: IncludesSelf(u.Rule)}
 	if len(u.filter.Allow.Roles()) > 0 {
 		s.Handshake = func(m allow.Member) error {
 			if u.replaced.Load() { // the new list decides about the remaining calls

@@ -49,7 +49,7 @@ type Config struct {
 
 // An Upstream is the connection that a forward uses with one version of its settings.
 type Upstream struct {
-	config.Passage
+	config.Rule
 	config Config
 	filter Filter
 	use    Use
@@ -82,8 +82,8 @@ type Member struct {
 }
 
 // New returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.
-func New(c Config, rule config.Passage, portRules []config.Passage) *Upstream {
-	u := &Upstream{Passage: rule, config: c, filter: ForRule(rule, portRules), use: ForCalls, replaced: new(atomic.Bool)}
+func New(c Config, rule config.Rule, portRules []config.Rule) *Upstream {
+	u := &Upstream{Rule: rule, config: c, filter: ForRule(rule, portRules), use: ForCalls, replaced: new(atomic.Bool)}
 	if u.tunnels() {
 		u.use = ForTunnels
 	}
@@ -100,7 +100,7 @@ type Dial struct {
 }
 
 // NewDialed is like New for a caller that has no port.
-func NewDialed(c Config, rule config.Passage, d Dial) *Upstream {
+func NewDialed(c Config, rule config.Rule, d Dial) *Upstream {
 	u := New(c, rule, nil)
 	u.unlisted = true
 	u.named = d.Named
@@ -113,7 +113,7 @@ func NewDialed(c Config, rule config.Passage, d Dial) *Upstream {
 
 // Narrow returns an upstream with the settings of u for one service, and for one member unless only is zero.
 func (u *Upstream) Narrow(service string, only Member) *Upstream {
-	rule := u.Passage
+	rule := u.Rule
 	rule.Service = service + strings.TrimPrefix(u.Service, u.Name()) // with the tags
 	narrowed := NewDialed(u.config, rule, Dial{Only: only})
 	narrowed.replaced = u.replaced
@@ -128,7 +128,7 @@ func (u *Upstream) Filter() Filter { return u.filter }
 
 // Providers applies the upstream's filter to the members now.
 func (u *Upstream) Providers() Choice {
-	from := u.config.Network.Snapshot(IncludesSelf(u.Passage))
+	from := u.config.Network.Snapshot(IncludesSelf(u.Rule))
 	return Choose(u.filter, from, u.config.Calls.Provider)
 }
 

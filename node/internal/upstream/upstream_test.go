@@ -61,7 +61,7 @@ func (*fakeNode) Connect(Selection) (*grpc.ClientConn, error) {
 }
 
 // upstream returns the upstream of a rule that shares its port with the others. It runs no retests.
-func (n *fakeNode) upstream(t *testing.T, rule config.Passage, others ...config.Passage) *Upstream {
+func (n *fakeNode) upstream(t *testing.T, rule config.Rule, others ...config.Rule) *Upstream {
 	u := New(Config{
 		Network:      n,
 		Calls:        inflight.NewTracker(inflight.Config{Identify: func(id pki.ID, _ pki.Chain) allow.Member { return n.Identify(id) }}),
@@ -109,7 +109,7 @@ func findNoConnection(grpc.ClientConnInterface, *Attempt) (bool, error) { return
 // A call is offered to each provider once. Its failure is remembered until another call gets an answer.
 func TestFailureLastsUntilAnAnswer(t *testing.T) {
 	n := &fakeNode{order: []gossip.Place{member(1, "", 0), member(2, "", 0)}}
-	u := n.upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
+	u := n.upstream(t, config.Rule{Service: "db", Allow: config.Allow("*")})
 
 	tries := 0
 	err := dispatch(t, u, func(_ grpc.ClientConnInterface, a *Attempt) (bool, error) {
@@ -133,7 +133,7 @@ func TestFailureLastsUntilAnAnswer(t *testing.T) {
 
 // A balancer can still pick a provider that a reload has just excluded. That one must get no message.
 func TestPickIsCheckedAgainstTheAllowList(t *testing.T) {
-	u := new(fakeNode).upstream(t, config.Passage{Service: "db", Allow: config.Allow(pki.ID{1}.String())})
+	u := new(fakeNode).upstream(t, config.Rule{Service: "db", Allow: config.Allow(pki.ID{1}.String())})
 	for id, want := range map[pki.ID]codes.Code{{1}: codes.OK, {2}: codes.PermissionDenied} {
 		var beforeSending error
 		dispatch(t, u, func(_ grpc.ClientConnInterface, a *Attempt) (bool, error) {
@@ -162,7 +162,7 @@ func TestWhenACallIsDenied(t *testing.T) {
 		{name: "also the backend", unlisted: member(2, "prod", view.OfferUnhealthy), want: codes.Unavailable},
 	} {
 		n := &fakeNode{order: []gossip.Place{c.unlisted}}
-		u := n.upstream(t, config.Passage{Service: "db?env=prod", Allow: config.Allow(pki.ID{1}.String())})
+		u := n.upstream(t, config.Rule{Service: "db?env=prod", Allow: config.Allow(pki.ID{1}.String())})
 		u.named = c.named
 		if err := dispatch(t, u, findNoConnection); status.Code(err) != c.want {
 			t.Errorf("%s: got %v, want %s", c.name, err, c.want)
@@ -173,7 +173,7 @@ func TestWhenACallIsDenied(t *testing.T) {
 // A call that finds no connection disproves an earlier test that passed over the open one.
 func TestFailedCallEndsOpenWorks(t *testing.T) {
 	n := &fakeNode{order: []gossip.Place{member(1, "", 0)}}
-	u := n.upstream(t, config.Passage{Service: "db", Allow: config.Allow("*")})
+	u := n.upstream(t, config.Rule{Service: "db", Allow: config.Allow("*")})
 	u.failure.Store(&[]health.Check{{Cause: health.CauseUnreachable, Provider: pki.ID{1}.String(), OpenWorks: true}})
 	dispatch(t, u, findNoConnection)
 	if got := (*u.Failure())[0]; got.OpenWorks || got.Cause != health.CauseUnreachable {

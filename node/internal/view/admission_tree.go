@@ -8,7 +8,7 @@ import (
 
 // findSlot reports whether c fits in the view, and returns the entry to drop for it, if any. The
 // record of a graceful leave always fits, because it displaces the oldest fallen entry.
-func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
+func (v *View) findSlot(c *MemberRecord) (victim *Entry, ok bool) {
 	switch {
 	case c.Left:
 		return nil, true
@@ -26,7 +26,7 @@ func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
 // the first sibling with at least two more entries than c's branch. A member that admits thousands
 // of nodes, directly or indirectly, therefore displaces others only until its branch is as large as
 // the largest sibling.
-func (v *View) victimFor(c *Contact) *Entry {
+func (v *View) victimFor(c *MemberRecord) *Entry {
 	parent, p := &v.tree, pathOf(c)
 	for depth := range p.depth {
 		own := parent.child(p.keys[depth])
@@ -84,7 +84,7 @@ func dropsBefore(a, b *Entry) bool {
 // no peer can be dropped. The victim is the closest relative of c in the admission tree that is not
 // active or pinned. The new peer thus displaces only nodes admitted by its own ancestors, and every
 // member can be in some view, however large the network is.
-func (v *View) Squeeze(c *Contact) (dropped pki.ID, ok bool) {
+func (v *View) Squeeze(c *MemberRecord) (dropped pki.ID, ok bool) {
 	if c.Mode != pki.Server {
 		return pki.ID{}, false
 	}
@@ -98,7 +98,7 @@ func (v *View) Squeeze(c *Contact) (dropped pki.ID, ok bool) {
 
 // nearest returns the entry to drop from the deepest branch on c's path that has an unprotected
 // entry, or nil.
-func (v *View) nearest(c *Contact) *Entry {
+func (v *View) nearest(c *MemberRecord) *Entry {
 	// Protected peers cannot be dropped, so they are left out of the branch sizes during the search.
 	v.adjustProtected(-1)
 	defer v.adjustProtected(1)
@@ -125,7 +125,7 @@ type path struct {
 }
 
 // pathOf returns the path of c's admission chain.
-func pathOf(c *Contact) (p path) {
+func pathOf(c *MemberRecord) (p path) {
 	p.depth = c.Chain.Depth()
 	for i := range p.depth {
 		key := c.Chain.Member(i)

@@ -69,7 +69,7 @@ func TestVictimMatchesReferenceModel(t *testing.T) {
 
 // checkNearest temporarily marks one entry in activeOneIn as active, and compares the entry that nearest would drop for c
 // with the reference implementation.
-func checkNearest(t *testing.T, v *View, c *Contact, activeOneIn int) {
+func checkNearest(t *testing.T, v *View, c *MemberRecord, activeOneIn int) {
 	t.Helper()
 	for i, e := range v.entries {
 		e.Active = i%activeOneIn == activeOneIn/2
@@ -83,12 +83,12 @@ func checkNearest(t *testing.T, v *View, c *Contact, activeOneIn int) {
 }
 
 // referenceNearest computes nearest from a newly built tree of the entries that are not active.
-func referenceNearest(v *View, c *Contact) *Entry {
+func referenceNearest(v *View, c *MemberRecord) *Entry {
 	var t branch
 	for _, e := range v.entries {
 		if e.book.admission.branch != nil && !e.Active {
 			entry := *e // copied, because an entry can be in only one tree
-			t.insert(pathOf(e.Contact), &entry)
+			t.insert(pathOf(e.MemberRecord), &entry)
 		}
 	}
 	own, p := &t, pathOf(c)
@@ -102,7 +102,7 @@ func referenceNearest(v *View, c *Contact) *Entry {
 }
 
 // referenceVictim computes victimFor by scanning all entries.
-func referenceVictim(v *View, c *Contact) *Entry {
+func referenceVictim(v *View, c *MemberRecord) *Entry {
 	group := slices.DeleteFunc(slices.Clone(v.entries), func(e *Entry) bool { return e.State.Fallen() })
 	p := pathOf(c)
 	for depth, own := range p.keys[:p.depth] {
@@ -135,7 +135,7 @@ func referenceVictim(v *View, c *Contact) *Entry {
 // referenceBranch returns the entries of group whose admission path has key at the given depth.
 func referenceBranch(group []*Entry, depth int, key uint64) (below []*Entry) {
 	for _, e := range group {
-		if p := pathOf(e.Contact); depth < p.depth && p.keys[depth] == key {
+		if p := pathOf(e.MemberRecord); depth < p.depth && p.keys[depth] == key {
 			below = append(below, e)
 		}
 	}
@@ -146,7 +146,7 @@ func referenceBranch(group []*Entry, depth int, key uint64) (below []*Entry) {
 func referenceLargest(group []*Entry, depth int, preferred uint64) (key uint64, size int) {
 	sizes := map[uint64]int{}
 	for _, e := range group {
-		if p := pathOf(e.Contact); depth < p.depth {
+		if p := pathOf(e.MemberRecord); depth < p.depth {
 			sizes[p.keys[depth]]++
 		}
 	}
@@ -164,12 +164,12 @@ func referenceLargest(group []*Entry, depth int, preferred uint64) (key uint64, 
 // sibling branch, which is at most half of the view. They never displace an active or pinned peer.
 func TestFakeMembersDisplaceOnlyLargerBranches(t *testing.T) {
 	g := newNetwork()
-	descendant := func(nominator, n int) *Contact {
+	descendant := func(nominator, n int) *MemberRecord {
 		chain := g.admit(g.root, g.chain, identity(nominator).Key(), pki.Server)
 		return fakeRecord(n, g.admit(identity(nominator), chain, identity(n).Key(), pki.Server), start)
 	}
 	const attacker, firstHonest, firstFake = 0, 1000, 2000
-	var fakes []*Contact
+	var fakes []*MemberRecord
 	for n := range MaxServers {
 		fakes = append(fakes, descendant(attacker, firstFake+n))
 	}

@@ -12,12 +12,12 @@ import (
 func TestAge(t *testing.T) {
 	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
-	c := w.contact(1)
+	c := w.memberRecord(1)
 	e := put(t, v, start, c)
 	// receive delivers a heartbeat with a claimed age at start+at, and checks the age that the entry then reports.
 	receive := func(at time.Duration, sequence uint64, claim time.Duration, want time.Duration) {
 		t.Helper()
-		b := w.beat(sequence)
+		b := w.heartbeat(sequence)
 		b.Age = claim
 		v.Advance(start.Add(at), c.ID, 1, b)
 		if got := e.Age(start.Add(at)); got != want {
@@ -33,7 +33,7 @@ func TestAge(t *testing.T) {
 	receive(9*s, 2, -5*s, 0)   // also for a new heartbeat
 	receive(10*s, 1, 0, 1*s)   // an older heartbeat is ignored
 	receive(11*s, 3, 9*s, 2*s) // a new heartbeat cannot be older than the previous one
-	if b := e.Beat(start.Add(13 * s)); b.Age != 4*s || b.Sequence != 3 || b.Link != w.ladder.Link(3) {
+	if b := e.Heartbeat(start.Add(13 * s)); b.Age != 4*s || b.Sequence != 3 || b.Link != w.hashChain.Link(3) {
 		t.Errorf("forwarded heartbeat = %+v, want sequence 3 with its link and age 4s", b)
 	}
 }
@@ -42,7 +42,7 @@ func TestAge(t *testing.T) {
 // by at most the transit time of the slowest path, which cannot be measured without a common clock.
 func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 	w := newNetwork().writer(1, pki.Server)
-	c := w.contact(1)
+	c := w.memberRecord(1)
 	for seed := range uint64(50) {
 		r := seeded(seed)
 		views := make([]*View, 6)
@@ -57,7 +57,7 @@ func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 			// Node 0 receives a new heartbeat, without delay, in the first step and in a quarter of the others.
 			if r.IntN(4) == 0 || len(published) == 1 {
 				published = append(published, now)
-				views[0].Advance(now, c.ID, 1, w.beat(uint64(len(published)-1)))
+				views[0].Advance(now, c.ID, 1, w.heartbeat(uint64(len(published)-1)))
 				lag[0] = 0
 			}
 
@@ -65,10 +65,10 @@ func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 			now = now.Add(time.Duration(r.IntN(1000)) * time.Millisecond)
 			from, to := r.IntN(len(views)), r.IntN(len(views))
 			source, target := views[from].Get(c.ID), views[to].Get(c.ID)
-			if source.BeatSequence > 0 && source.BeatSequence >= target.BeatSequence {
-				b, transit := source.Beat(now), time.Duration(r.IntN(100))*time.Millisecond
+			if source.HeartbeatSequence > 0 && source.HeartbeatSequence >= target.HeartbeatSequence {
+				b, transit := source.Heartbeat(now), time.Duration(r.IntN(100))*time.Millisecond
 				if to > 0 { // node 0 is the origin, so it has no lag
-					if source.BeatSequence > target.BeatSequence {
+					if source.HeartbeatSequence > target.HeartbeatSequence {
 						lag[to] = 0
 					}
 					lag[to] = max(lag[to], lag[from]+transit)
@@ -80,10 +80,10 @@ func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 			// Every node's estimate must be within its bounds.
 			for i, v := range views {
 				e := v.Get(c.ID)
-				trueAge := now.Sub(published[e.BeatSequence])
-				if age := e.Age(now); e.BeatSequence > 0 && (age > trueAge || age < trueAge-lag[i]) {
+				trueAge := now.Sub(published[e.HeartbeatSequence])
+				if age := e.Age(now); e.HeartbeatSequence > 0 && (age > trueAge || age < trueAge-lag[i]) {
 					t.Fatalf("seed %d: node %d, heartbeat %d: got age %s, want between %s and %s less than that",
-						seed, i, e.BeatSequence, age, trueAge, lag[i])
+						seed, i, e.HeartbeatSequence, age, trueAge, lag[i])
 				}
 			}
 		}

@@ -40,7 +40,7 @@ func checkBounds(t *testing.T, v *View) {
 		}
 	}
 	const limit = 1 + MaxServers + MaxFallen
-	if digest, held, _ := v.Digest(0, &Contact{}, 0, limit, nil, nil); len(digest) > limit || len(digest) != len(held) {
+	if digest, held, _ := v.Digest(0, &MemberRecord{}, 0, limit, nil, nil); len(digest) > limit || len(digest) != len(held) {
 		t.Fatalf("the digest has %d versions and %d entries, want equal numbers of at most %d", len(digest), len(held), limit)
 	}
 }
@@ -159,7 +159,7 @@ func TestModeChangeKeepsViewBounded(t *testing.T) {
 		// The last 40 come back as servers, although the view is full.
 		for i := MaxServers; i < count; i++ {
 			c := *fakeRecord(i, servers[i], start)
-			c.Sequence, c.Sealed.Payload = sequence, []byte{0}
+			c.Sequence, c.Envelope.Payload = sequence, []byte{0}
 			switch v.Judge(start, &c) {
 			case Newer:
 				v.Put(start, &c)
@@ -175,7 +175,7 @@ func TestModeChangeKeepsViewBounded(t *testing.T) {
 		// All members switch to client mode.
 		for i := range count {
 			c := *fakeRecord(i, clients[i], start)
-			c.Sequence, c.Sealed.Payload = sequence+1, []byte{1}
+			c.Sequence, c.Envelope.Payload = sequence+1, []byte{1}
 			if v.Judge(start, &c) == Newer {
 				v.Put(start, &c)
 			}
@@ -192,7 +192,7 @@ func TestChurnDoesNotDisplaceLongLivedTombstone(t *testing.T) {
 	v := New(pki.ID{})
 
 	// The honest peer is dropped at record 5, after a long life. Its record 4 is the one to replay.
-	e := put(t, v, start, honest.contact(5))
+	e := put(t, v, start, honest.memberRecord(5))
 	v.setState(e, Alive)
 	e.Seen = start.Add(longLivedAfter)
 	v.Drop(e.ID)
@@ -212,14 +212,14 @@ func TestChurnDoesNotDisplaceLongLivedTombstone(t *testing.T) {
 	if n := len(v.tombstones); n != MaxTombstones {
 		t.Errorf("got %d tombstones, want %d", n, MaxTombstones)
 	}
-	if verdict := v.Judge(start, honest.contact(4)); verdict != Old {
+	if verdict := v.Judge(start, honest.memberRecord(4)); verdict != Old {
 		t.Errorf("old record of the long-lived peer after short-lived churn: Judge = %s, want Old", verdict)
 	}
 	churn(0, 1, 0) // one of the short-lived members joins and is dropped again
 
 	// Enough long-lived members displace the tombstone, so the replay is accepted.
 	churn(3*MaxTombstones, 3*MaxTombstones+maxLongLived, longLivedAfter)
-	if verdict := v.Judge(start, honest.contact(4)); verdict != Newer {
+	if verdict := v.Judge(start, honest.memberRecord(4)); verdict != Newer {
 		t.Errorf("old record of the long-lived peer after long-lived churn: Judge = %s, want Newer", verdict)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// heartbeats holds an entry's heartbeat state, apart from Entry.BeatSequence and Entry.Seen.
+// heartbeats holds an entry's heartbeat state, apart from Entry.HeartbeatSequence and Entry.Seen.
 type heartbeats struct {
 	claimed   time.Duration // age of the latest heartbeat on arrival, as reported by its sender
 	heard     bool          // a heartbeat has arrived since the entry was created

@@ -14,9 +14,9 @@ import (
 // sequence numbers of its record and heartbeat. Each message has a new salt, so a collision between
 // two IDs does not persist.
 type Version struct {
-	Hash    uint32
-	Contact uint32
-	Beat    uint32
+	Hash           uint32
+	RecordSequence uint32
+	Heartbeat      uint32
 }
 
 // SaltedHash shortens an ID for a digest. IDs are already hashes, so it is enough to mix eight
@@ -35,16 +35,16 @@ func saltedHash(salt, prefix uint64) uint32 {
 }
 
 // Digest returns the versions in the view and, at the same indexes, their entries. The local node, whose
-// record is own and whose heartbeat sequence number is beat, comes first, with a nil entry. Client-mode
+// record is own and whose heartbeat sequence number is heartbeat, comes first, with a nil entry. Client-mode
 // members and peers that have been dead for longer than Forget are omitted. Digest reuses the slices
 // versions and held if they are large enough.
 //
 // At most limit versions are returned, and whole reports whether that is all of them. If they may
 // not fit, the salt selects the starting point.
-func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, versions []Version, held []*Entry) (_ []Version, _ []*Entry, whole bool) {
+func (v *View) Digest(salt uint64, own *MemberRecord, heartbeat uint64, limit int, versions []Version, held []*Entry) (_ []Version, _ []*Entry, whole bool) {
 	versions = slices.Grow(versions[:0], len(v.entries)+1)[:1]
 	held = append(slices.Grow(held[:0], len(v.entries)+1), nil)
-	versions[0] = Version{SaltedHash(salt, own.ID), own.low(), uint32(beat)} //nolint:gosec // at most LadderLength
+	versions[0] = Version{SaltedHash(salt, own.ID), own.low(), uint32(heartbeat)} //nolint:gosec // at most HashChainLength
 
 	i := 0
 	if len(v.entries) >= limit {
@@ -65,9 +65,9 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 		if len(held) == limit {
 			return versions, held, false
 		}
-		version := Version{saltedHash(salt, v.prefixes[i]), e.listing.low, uint32(e.BeatSequence)} //nolint:gosec // at most LadderLength
+		version := Version{saltedHash(salt, v.prefixes[i]), e.listing.low, uint32(e.HeartbeatSequence)} //nolint:gosec // at most HashChainLength
 		if e.State == Left {
-			version.Beat = leftBeat
+			version.Heartbeat = leftHeartbeat
 		}
 		versions = append(versions, version)
 		held = append(held, e)
@@ -199,7 +199,7 @@ func (r *Reader) Lacks() bool {
 		}
 		known++
 		e := r.v.entries[k]
-		newerRecord := int32(r.digest[i].Contact-e.listing.low) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
+		newerRecord := int32(r.digest[i].RecordSequence-e.listing.low) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		if newerRecord && !r.bothSawLeave(e, i) {
 			return true
 		}
@@ -217,15 +217,15 @@ func (r *Reader) LimitUnknown(limit int) { r.limit = limit }
 
 // A Delta holds the heartbeats and member records that the sender of a digest lacks.
 type Delta struct {
-	Beats    []Beat
-	Places   []int    // per heartbeat: an index into the digest, or len(digest) + an index into Contacts
-	Low      []uint16 // per heartbeat: the low bits of its record's sequence number
-	Contacts []*Contact
-	More     bool // some records did not fit
+	Heartbeats    []Heartbeat
+	Places        []int    // per heartbeat: an index into the digest, or len(digest) + an index into MemberRecords
+	Low           []uint16 // per heartbeat: the low bits of its record's sequence number
+	MemberRecords []*MemberRecord
+	More          bool // some records did not fit
 }
 
 // Delta returns what the digest lacks about the local node (own) and the server-mode peers that
-// have not fallen. The result has at most maxBeats heartbeats, and at most maxContacts records
+// have not fallen. The result has at most maxHeartbeats heartbeats, and at most maxMemberRecords records
 // that total at most bytesLeft. The scan begins at the entry with index start, which should be
 // random so that no record is starved.
 //
@@ -234,8 +234,8 @@ type Delta struct {
 // shows a node restored from a backup where to continue, and an older one shows it that its updates
 // were not accepted. Expired records are omitted, because a receiver with a different clock might
 // reject the whole message.
-func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLeft, start int) Delta {
-	d := Delta{Beats: r.delta.Beats[:0], Places: r.delta.Places[:0], Low: r.delta.Low[:0]}
+func (r *Reader) Delta(now time.Time, own *Entry, maxHeartbeats, maxMemberRecords, bytesLeft, start int) Delta {
+	d := Delta{Heartbeats: r.delta.Heartbeats[:0], Places: r.delta.Places[:0], Low: r.delta.Low[:0]}
 	fresh := r.fresh[:0]
 	entries := r.v.entries
 	positions := r.match()
@@ -261,21 +261,21 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 			continue
 		}
 
-		sameRecord := listed && e.listing.low == r.digest[i].Contact
-		upToDate := sameRecord && e.BeatSequence <= uint64(r.digest[i].Beat)
+		sameRecord := listed && e.listing.low == r.digest[i].RecordSequence
+		upToDate := sameRecord && e.HeartbeatSequence <= uint64(r.digest[i].Heartbeat)
 		if upToDate || !e.Current(now) {
 			continue // most entries are already known, so expiry is checked last
 		}
 
-		newerRecord := listed && int32(e.listing.low-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
+		newerRecord := listed && int32(e.listing.low-r.digest[i].RecordSequence) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		switch {
 		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
 		case e.State == Left && !isSender && (!e.Left || r.bothSawLeave(e, i)): // its record has no news of the leave
 		case !listed && e.OnlySampled(): // this node could not keep supplying its heartbeats
 		case !listed, newerRecord, isSender && !sameRecord:
-			if len(d.Contacts) < maxContacts && len(d.Beats) < maxBeats && bytesLeft >= e.Size() {
-				d.add(now, e, len(r.digest)+len(d.Contacts))
-				d.Contacts = append(d.Contacts, e.Contact)
+			if len(d.MemberRecords) < maxMemberRecords && len(d.Heartbeats) < maxHeartbeats && bytesLeft >= e.Size() {
+				d.add(now, e, len(r.digest)+len(d.MemberRecords))
+				d.MemberRecords = append(d.MemberRecords, e.MemberRecord)
 				bytesLeft -= e.Size()
 				if !listed {
 					unlisted++
@@ -290,7 +290,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 	r.fresh = fresh
 
 	// The remaining capacity goes to heartbeats whose records the sender already has.
-	for _, f := range r.mostUseful(max(0, maxBeats-len(d.Beats)), own) {
+	for _, f := range r.mostUseful(max(0, maxHeartbeats-len(d.Heartbeats)), own) {
 		d.add(now, f.entry, f.position)
 	}
 
@@ -317,7 +317,7 @@ func (r *Reader) mostUseful(limit int, own *Entry) []freshEntry {
 
 	for i := range r.fresh {
 		f := &r.fresh[i]
-		f.ahead = f.entry.aheadOf(r.digest[f.position].Beat)
+		f.ahead = f.entry.aheadOf(r.digest[f.position].Heartbeat)
 		if f.entry == own {
 			f.ahead = math.MaxInt64
 		}
@@ -333,10 +333,10 @@ func (r *Reader) mostUseful(limit int, own *Entry) []freshEntry {
 
 // add appends the latest heartbeat of e, if it has one. position identifies its record; see Delta.Places.
 func (d *Delta) add(now time.Time, e *Entry, position int) {
-	if e.BeatSequence == 0 {
+	if e.HeartbeatSequence == 0 {
 		return
 	}
-	d.Beats = append(d.Beats, e.Beat(now))
+	d.Heartbeats = append(d.Heartbeats, e.Heartbeat(now))
 	d.Places = append(d.Places, position)
 	d.Low = append(d.Low, uint16(e.listing.low)) //nolint:gosec // low bits are meant
 }

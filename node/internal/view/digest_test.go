@@ -53,15 +53,15 @@ func randomID(r *rand.Rand) (id pki.ID) {
 // A peerCase describes one peer in two views: that of the responder, which builds the delta, and that of the caller, which
 // sends the digest.
 type peerCase struct {
-	responderRecord, callerRecord uint64 // sequence numbers of the member record; 0 for none
-	responderBeat, callerBeat     uint64 // sequence numbers of the heartbeat
-	state                         State  // at the responder
-	client                        bool
-	byNotice                      bool // the responder has a leave only as a notice, so its record does not say so
-	callerSawLeave                bool
+	responderRecord, callerRecord       uint64 // sequence numbers of the member record; 0 for none
+	responderHeartbeat, callerHeartbeat uint64 // sequence numbers of the heartbeat
+	state                               State  // at the responder
+	client                              bool
+	byNotice                            bool // the responder has a leave only as a notice, so its record does not say so
+	callerSawLeave                      bool
 }
 
-// lacks is the reference rule for what the responder sends about the peer: "contact" (its member record), "beat" (its
+// lacks is the reference rule for what the responder sends about the peer: "record" (its member record), "heartbeat" (its
 // heartbeat) or nothing.
 func (c peerCase) lacks() string {
 	switch {
@@ -70,9 +70,9 @@ func (c peerCase) lacks() string {
 	case c.state == Left && (c.callerRecord == 0 || c.byNotice || c.callerSawLeave):
 		return ""
 	case c.callerRecord < c.responderRecord:
-		return "contact"
-	case c.callerRecord == c.responderRecord && c.responderBeat > c.callerBeat && c.state != Left:
-		return "beat"
+		return "record"
+	case c.callerRecord == c.responderRecord && c.responderHeartbeat > c.callerHeartbeat && c.state != Left:
+		return "heartbeat"
 	}
 	return ""
 }
@@ -90,9 +90,9 @@ func TestDelta(t *testing.T) {
 				continue // too far apart for serial number arithmetic
 			}
 			for state := Unheard; state <= Left; state++ {
-				for _, beats := range [][2]uint64{{0, 0}, {1, 0}, {2, 2}, {2, 3}} {
+				for _, heartbeats := range [][2]uint64{{0, 0}, {1, 0}, {2, 2}, {2, 3}} {
 					cases = append(cases, peerCase{
-						responderRecord: responderRecord, callerRecord: callerRecord, responderBeat: beats[0], callerBeat: beats[1],
+						responderRecord: responderRecord, callerRecord: callerRecord, responderHeartbeat: heartbeats[0], callerHeartbeat: heartbeats[1],
 						state: state, client: len(cases)%5 == 0,
 					})
 				}
@@ -119,7 +119,7 @@ func TestDelta(t *testing.T) {
 			c.fill(w, responder, caller)
 		}
 		salt := r.Uint64()
-		own := &Contact{ID: pki.ID{2}, Sequence: 9}
+		own := &MemberRecord{ID: pki.ID{2}, Sequence: 9}
 		digest, held, _ := caller.Digest(salt, own, 3, MaxDigest, nil, nil)
 		got := summarizeDelta(responder.Read(salt, digest).Delta(start, nil, 1000, 1000, 1<<20, r.IntN(60)), held)
 		for id, c := range peers {
@@ -136,23 +136,23 @@ func (c peerCase) fill(w *writer, responder, caller *View) {
 	if c.client {
 		mode = pki.Client
 	}
-	add := func(v *View, sequence, beat uint64, state State) {
-		e, _ := v.Put(start, w.contact(sequence, func(record *Contact) {
+	add := func(v *View, sequence, heartbeat uint64, state State) {
+		e, _ := v.Put(start, w.memberRecord(sequence, func(record *MemberRecord) {
 			record.Mode = mode
 			record.Left = state == Left && !c.byNotice
 		}))
-		e.BeatSequence = beat
+		e.HeartbeatSequence = heartbeat
 		v.setState(e, state)
 	}
 	if c.responderRecord > 0 {
-		add(responder, c.responderRecord, c.responderBeat, c.state)
+		add(responder, c.responderRecord, c.responderHeartbeat, c.state)
 	}
 	switch {
 	case c.callerRecord == 0:
 	case c.callerSawLeave:
-		add(caller, c.callerRecord, c.callerBeat, Left)
+		add(caller, c.callerRecord, c.callerHeartbeat, Left)
 	default:
-		add(caller, c.callerRecord, c.callerBeat, Alive)
+		add(caller, c.callerRecord, c.callerHeartbeat, Alive)
 	}
 }
 
@@ -160,15 +160,15 @@ func (c peerCase) fill(w *writer, responder, caller *View) {
 // digest. A heartbeat that does not match the record sent with it yields a text that no rule expects.
 func summarizeDelta(d Delta, held []*Entry) map[pki.ID]string {
 	contents := map[pki.ID]string{}
-	for i, b := range d.Beats {
+	for i, b := range d.Heartbeats {
 		if place := d.Places[i]; place < len(held) {
-			contents[held[place].ID] = "beat"
-		} else if c := d.Contacts[place-len(held)]; b.Sequence == 0 || uint64(d.Low[i]) != c.Sequence&0xffff {
-			contents[c.ID] = fmt.Sprintf("beat %d of low %d with contact %d", b.Sequence, d.Low[i], c.Sequence)
+			contents[held[place].ID] = "heartbeat"
+		} else if c := d.MemberRecords[place-len(held)]; b.Sequence == 0 || uint64(d.Low[i]) != c.Sequence&0xffff {
+			contents[c.ID] = fmt.Sprintf("heartbeat %d of low %d with record %d", b.Sequence, d.Low[i], c.Sequence)
 		}
 	}
-	for _, c := range d.Contacts {
-		contents[c.ID] += "contact"
+	for _, c := range d.MemberRecords {
+		contents[c.ID] += "record"
 	}
 	return contents
 }
@@ -183,24 +183,24 @@ func TestDeltaIsBounded(t *testing.T) {
 	for i := range 40 {
 		w := g.writer(i, pki.Server)
 		for _, v := range []*View{responder, caller}[:1+i%2] {
-			put(t, v, start, w.contact(1))
+			put(t, v, start, w.memberRecord(1))
 		}
-		expectHeartbeat(t, responder, start.Add(time.Duration(i)*time.Second), w.contact(1), w.beat(1), Revived)
+		expectHeartbeat(t, responder, start.Add(time.Duration(i)*time.Second), w.memberRecord(1), w.heartbeat(1), Revived)
 	}
 
-	const salt, maxBeats, maxRecords = 7, 10, 3
-	digest, held, _ := caller.Digest(salt, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
+	const salt, maxHeartbeats, maxRecords = 7, 10, 3
+	digest, held, _ := caller.Digest(salt, &MemberRecord{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
 	sent := map[pki.ID]bool{}
 	for scanStart := range 40 {
-		d := responder.Read(salt, digest).Delta(start.Add(time.Minute), nil, maxBeats, maxRecords, 1<<20, scanStart)
-		if len(d.Contacts) != maxRecords || len(d.Beats) != maxBeats || len(d.Places) != maxBeats || len(d.Low) != maxBeats {
-			t.Fatalf("got %d records and %d heartbeats, want 3 and 10", len(d.Contacts), len(d.Beats))
+		d := responder.Read(salt, digest).Delta(start.Add(time.Minute), nil, maxHeartbeats, maxRecords, 1<<20, scanStart)
+		if len(d.MemberRecords) != maxRecords || len(d.Heartbeats) != maxHeartbeats || len(d.Places) != maxHeartbeats || len(d.Low) != maxHeartbeats {
+			t.Fatalf("got %d records and %d heartbeats, want 3 and 10", len(d.MemberRecords), len(d.Heartbeats))
 		}
-		for _, c := range d.Contacts {
+		for _, c := range d.MemberRecords {
 			sent[c.ID] = true
 		}
 		// The first heartbeats accompany the records. The others must be sorted.
-		for i := maxRecords; i < maxBeats-1; i++ {
+		for i := maxRecords; i < maxHeartbeats-1; i++ {
 			if a, b := responder.Get(held[d.Places[i]].ID), responder.Get(held[d.Places[i+1]].ID); a.Seen.Before(b.Seen) {
 				t.Error("an older heartbeat precedes a fresher one")
 			}
@@ -209,7 +209,7 @@ func TestDeltaIsBounded(t *testing.T) {
 	if len(sent) != 20 {
 		t.Errorf("40 deltas contained %d distinct records, want 20", len(sent))
 	}
-	if d := responder.Read(salt, digest).Delta(start, nil, 0, maxRecords, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
+	if d := responder.Read(salt, digest).Delta(start, nil, 0, maxRecords, 1<<20, 0); len(d.Heartbeats)+len(d.MemberRecords) > 0 {
 		t.Error("a delta with a limit of 0 heartbeats is not empty")
 	}
 }
@@ -222,9 +222,9 @@ func TestDeltaPrefersHeartbeatsFurthestAhead(t *testing.T) {
 	responder, caller := New(self.id.ID()), New(pki.ID{2})
 	now := start.Add(time.Minute)
 
-	own := OwnEntry(self.contact(1), self.beat(2), now.Add(-time.Second))
-	put(t, caller, start, own.Contact)
-	expectHeartbeat(t, caller, start, own.Contact, self.beat(1), Revived)
+	own := OwnEntry(self.memberRecord(1), self.heartbeat(2), now.Add(-time.Second))
+	put(t, caller, start, own.MemberRecord)
+	expectHeartbeat(t, caller, start, own.MemberRecord, self.heartbeat(1), Revived)
 	want := []pki.ID{own.ID}
 
 	// The caller has the first heartbeat of each peer.
@@ -238,26 +238,26 @@ func TestDeltaPrefersHeartbeatsFurthestAhead(t *testing.T) {
 		{newer: 2, interval: time.Second, declared: time.Hour, ago: 0},
 	} {
 		w := g.writer(1+i, pki.Server)
-		c := w.contact(1, func(c *Contact) { c.Period = peer.declared })
+		c := w.memberRecord(1, func(c *MemberRecord) { c.Period = peer.declared })
 		latest := now.Add(-peer.ago)
 		first := latest.Add(-time.Duration(peer.newer) * peer.interval)
 		for _, v := range []*View{responder, caller} {
 			put(t, v, start, c)
-			expectHeartbeat(t, v, first, c, w.beat(1), Revived)
+			expectHeartbeat(t, v, first, c, w.heartbeat(1), Revived)
 		}
-		expectHeartbeat(t, responder, latest, c, w.beat(1+peer.newer), Advanced)
+		expectHeartbeat(t, responder, latest, c, w.heartbeat(1+peer.newer), Advanced)
 		want = append(want, c.ID)
 	}
 
 	const salt = 7
-	digest, held, _ := caller.Digest(salt, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
-	for maxBeats := range want {
+	digest, held, _ := caller.Digest(salt, &MemberRecord{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
+	for maxHeartbeats := range want {
 		var got []pki.ID
-		for _, position := range responder.Read(salt, digest).Delta(now, &own, maxBeats, 0, 0, 0).Places {
+		for _, position := range responder.Read(salt, digest).Delta(now, &own, maxHeartbeats, 0, 0, 0).Places {
 			got = append(got, held[position].ID)
 		}
-		if !slices.Equal(got, want[:maxBeats]) {
-			t.Errorf("with space for %d heartbeats, got those of %v, want %v", maxBeats, got, want[:maxBeats])
+		if !slices.Equal(got, want[:maxHeartbeats]) {
+			t.Errorf("with space for %d heartbeats, got those of %v, want %v", maxHeartbeats, got, want[:maxHeartbeats])
 		}
 	}
 }
@@ -268,26 +268,26 @@ func TestDeltaIncludesOwnRecords(t *testing.T) {
 	g := newNetwork()
 	responder, caller := g.writer(1, pki.Server), g.writer(2, pki.Server)
 	v := New(responder.id.ID())
-	put(t, v, start, caller.contact(5))
+	put(t, v, start, caller.memberRecord(5))
 	v.setState(v.Get(caller.id.ID()), Dead)
 	for _, c := range []struct {
 		now    time.Time
-		own    *Contact
+		own    *MemberRecord
 		digest []Version // a Version is {hash, record, heartbeat}; the first one is that of the sender
 		want   string    // the owners of the records, in any order: "own" is the responder, "asker" the caller
 	}{
-		{start, responder.contact(9), nil, "own"},
-		{start, responder.contact(9, left), nil, "own"},
-		{start.Add(73 * time.Hour), responder.contact(9), nil, ""}, // records expire after 72 hours
-		{start, responder.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 5, 0}}, "own"},
-		{start, responder.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 4, 0}}, "own asker"},
+		{start, responder.memberRecord(9), nil, "own"},
+		{start, responder.memberRecord(9, left), nil, "own"},
+		{start.Add(73 * time.Hour), responder.memberRecord(9), nil, ""}, // records expire after 72 hours
+		{start, responder.memberRecord(9), []Version{{SaltedHash(0, caller.id.ID()), 5, 0}}, "own"},
+		{start, responder.memberRecord(9), []Version{{SaltedHash(0, caller.id.ID()), 4, 0}}, "own asker"},
 		// The responder's record is up to date, and the dead peer is not the sender, because it is not first.
-		{start, responder.contact(9), []Version{{SaltedHash(0, responder.id.ID()), 9, 1}, {SaltedHash(0, caller.id.ID()), 4, 0}}, ""},
+		{start, responder.memberRecord(9), []Version{{SaltedHash(0, responder.id.ID()), 9, 1}, {SaltedHash(0, caller.id.ID()), 4, 0}}, ""},
 	} {
-		own := OwnEntry(c.own, responder.beat(1), start)
+		own := OwnEntry(c.own, responder.heartbeat(1), start)
 		d := v.Read(0, c.digest).Delta(c.now, &own, 9, 9, 1<<20, 0)
 		var got []string
-		for _, sent := range d.Contacts {
+		for _, sent := range d.MemberRecords {
 			got = append(got, map[pki.ID]string{responder.id.ID(): "own", caller.id.ID(): "asker"}[sent.ID])
 		}
 		slices.Sort(got)
@@ -309,7 +309,7 @@ func TestLacks(t *testing.T) {
 	g := newNetwork()
 	w, self, unknown := g.writer(1, pki.Server), g.writer(2, pki.Server), g.writer(3, pki.Server)
 	v := New(self.id.ID())
-	put(t, v, start, w.contact(math.MaxUint32)) // the view's only record
+	put(t, v, start, w.memberRecord(math.MaxUint32)) // the view's only record
 	version := func(w *writer, sequence uint32) Version { return Version{SaltedHash(3, w.id.ID()), sequence, 0} }
 	for _, c := range []struct {
 		digest []Version
@@ -348,14 +348,14 @@ func TestDeltaIsBoundedInBytes(t *testing.T) {
 	size := 0
 	for i := range 5 {
 		w := g.writer(i, pki.Server)
-		c := w.contact(1)
-		c.Sealed.Payload = make([]byte, 1000)
+		c := w.memberRecord(1)
+		c.Envelope.Payload = make([]byte, 1000)
 		v.Put(start, c)
 		size = c.Size()
 		if size < 1000 {
 			t.Fatalf("Size = %d, want at least the 1000 bytes of the payload", size)
 		}
-		v.Advance(start, c.ID, uint16(c.Sequence), w.beat(1))
+		v.Advance(start, c.ID, uint16(c.Sequence), w.heartbeat(1))
 		if _, _, ok := v.Revive(start, c.ID); !ok {
 			t.Fatal("Revive failed after a heartbeat")
 		}
@@ -363,8 +363,8 @@ func TestDeltaIsBoundedInBytes(t *testing.T) {
 	for want := range 6 {
 		maxBytes := want*size + size - 1 // one byte short of another record
 		d := v.Read(1, []Version{{Hash: 1}}).Delta(start, nil, 10, 10, maxBytes, 2)
-		if len(d.Contacts) != want || d.More != (want < 5) {
-			t.Errorf("got %d records, want %d; More = %t, want true only if some were left out", len(d.Contacts), want, d.More)
+		if len(d.MemberRecords) != want || d.More != (want < 5) {
+			t.Errorf("got %d records, want %d; More = %t, want true only if some were left out", len(d.MemberRecords), want, d.More)
 		}
 	}
 }
@@ -373,26 +373,26 @@ func TestDeltaIsBoundedInBytes(t *testing.T) {
 func TestDeltaLimitsUnknownPeers(t *testing.T) {
 	g, v := newNetwork(), New(pki.ID{1})
 	known := g.writer(0, pki.Server)
-	newer := known.contact(2)
+	newer := known.memberRecord(2)
 	put(t, v, start, newer)
-	expectHeartbeat(t, v, start, newer, known.beat(1), Revived)
+	expectHeartbeat(t, v, start, newer, known.heartbeat(1), Revived)
 	for i := range 3 {
 		w := g.writer(1+i, pki.Server)
-		put(t, v, start, w.contact(1))
-		expectHeartbeat(t, v, start, w.contact(1), w.beat(1), Revived)
+		put(t, v, start, w.memberRecord(1))
+		expectHeartbeat(t, v, start, w.memberRecord(1), w.heartbeat(1), Revived)
 	}
 
 	// The digest lists an older record of the known peer, and none of the three others.
-	r := v.Read(7, []Version{{Hash: SaltedHash(7, newer.ID), Contact: 1}})
-	if d := r.Delta(start, nil, 9, 9, 1<<20, 0); len(d.Contacts) != 4 {
-		t.Errorf("without a limit: got %d records, want 4", len(d.Contacts))
+	r := v.Read(7, []Version{{Hash: SaltedHash(7, newer.ID), RecordSequence: 1}})
+	if d := r.Delta(start, nil, 9, 9, 1<<20, 0); len(d.MemberRecords) != 4 {
+		t.Errorf("without a limit: got %d records, want 4", len(d.MemberRecords))
 	}
 	for n := range 3 {
 		r.LimitUnknown(n)
 		d := r.Delta(start, nil, 9, 9, 1<<20, 0)
-		if len(d.Contacts) != 1+n || !slices.Contains(d.Contacts, newer) || d.More {
+		if len(d.MemberRecords) != 1+n || !slices.Contains(d.MemberRecords, newer) || d.More {
 			t.Errorf("LimitUnknown(%d): got %d records and More = %t, want the updated record, that many unknown ones and false",
-				n, len(d.Contacts), d.More)
+				n, len(d.MemberRecords), d.More)
 		}
 	}
 }

@@ -31,17 +31,17 @@ func (s State) Fallen() bool { return s == Dead || s == Left || s == Evicted }
 //
 // The fields that scans of the whole view read come first, so that they share a cache line.
 type Entry struct {
-	*Contact
-	BeatSequence uint64    // sequence number of the latest verified heartbeat; 0 if none
-	Seen         time.Time // when that heartbeat arrived, or the record if there is none
-	listing      listing
-	State        State
-	Unreachable  bool
-	Active       bool       // an active peer, which is never dropped for another peer
-	Pinned       bool       // in use after a lookup, so it is not dropped for another peer
-	Instead      bool       // it replaced a peer in a full view, and has sent no newer record since
-	Sampled      bool       // part of the sample of a full view; see MaxSampled
-	heartbeats   heartbeats // its first field ends the cache line
+	*MemberRecord
+	HeartbeatSequence uint64    // sequence number of the latest verified heartbeat; 0 if none
+	Seen              time.Time // when that heartbeat arrived, or the record if there is none
+	listing           listing
+	State             State
+	Unreachable       bool
+	Active            bool       // an active peer, which is never dropped for another peer
+	Pinned            bool       // in use after a lookup, so it is not dropped for another peer
+	Instead           bool       // it replaced a peer in a full view, and has sent no newer record since
+	Sampled           bool       // part of the sample of a full view; see MaxSampled
+	heartbeats        heartbeats // its first field ends the cache line
 
 	Since        time.Time
 	FirstSeen    time.Time
@@ -79,8 +79,8 @@ type listing struct {
 }
 
 // setRecord sets the entry's member record and updates its listing.
-func (e *Entry) setRecord(c *Contact) {
-	e.Contact = c
+func (e *Entry) setRecord(c *MemberRecord) {
+	e.MemberRecord = c
 	e.listing.low = c.low()
 	e.listing.server = c.Mode == pki.Server
 }
@@ -112,14 +112,14 @@ func (e *Entry) Completed(now time.Time) time.Duration {
 // latency of the heartbeat's path.
 func (e *Entry) Born() time.Time { return e.Seen.Add(-e.heartbeats.claimed) }
 
-// Beat returns the latest verified heartbeat, for forwarding at now.
-func (e *Entry) Beat(now time.Time) Beat {
-	return Beat{Sequence: e.BeatSequence, Link: e.heartbeats.link, Age: e.Age(now)}
+// Heartbeat returns the latest verified heartbeat, for forwarding at now.
+func (e *Entry) Heartbeat(now time.Time) Heartbeat {
+	return Heartbeat{Sequence: e.HeartbeatSequence, Link: e.heartbeats.link, Age: e.Age(now)}
 }
 
 // OwnEntry returns an entry for the local node, to pass to [Reader.Delta].
-func OwnEntry(c *Contact, b Beat, published time.Time) Entry {
-	e := Entry{BeatSequence: b.Sequence, Seen: published, State: Alive, heartbeats: heartbeats{link: b.Link, heard: true}}
+func OwnEntry(c *MemberRecord, b Heartbeat, published time.Time) Entry {
+	e := Entry{HeartbeatSequence: b.Sequence, Seen: published, State: Alive, heartbeats: heartbeats{link: b.Link, heard: true}}
 	e.setRecord(c)
 	return e
 }

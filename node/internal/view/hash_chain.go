@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// LadderLength is the number of heartbeats that one hash chain can authenticate. After that, a
+	// HashChainLength is the number of heartbeats that one hash chain can authenticate. After that, a
 	// node needs a new chain and therefore a new member record.
-	LadderLength      = 4096
+	HashChainLength   = 4096
 	checkpointSpacing = 64
 
 	// maxTrialSteps limits the hashes spent on a heartbeat that may belong to another hash chain. Honest
@@ -46,20 +46,20 @@ func (l Link) steps(id pki.ID, incarnation, n uint64) Link {
 	return l
 }
 
-// A Ladder is a node's own hash chain. It can produce the links from 1 to LadderLength, but stores
+// A HashChain is a node's own hash chain. It can produce the links from 1 to HashChainLength, but stores
 // only one in every checkpointSpacing.
-type Ladder struct {
+type HashChain struct {
 	id          pki.ID
 	incarnation uint64
-	checkpoints [LadderLength/checkpointSpacing + 1]Link // links at multiples of the spacing; [0] is the anchor
-	segment     [checkpointSpacing]Link                  // the links up to checkpoint segmentEnd
-	segmentEnd  uint64                                   // 0 until segment is filled
+	checkpoints [HashChainLength/checkpointSpacing + 1]Link // links at multiples of the spacing; [0] is the anchor
+	segment     [checkpointSpacing]Link                     // the links up to checkpoint segmentEnd
+	segmentEnd  uint64                                      // 0 until segment is filled
 }
 
-// NewLadder generates a hash chain. Outside of tests and simulations, random must be
+// NewHashChain generates a hash chain. Outside of tests and simulations, random must be
 // cryptographically secure.
-func NewLadder(random io.Reader, id pki.ID, incarnation uint64) (*Ladder, error) {
-	l := &Ladder{id: id, incarnation: incarnation}
+func NewHashChain(random io.Reader, id pki.ID, incarnation uint64) (*HashChain, error) {
+	l := &HashChain{id: id, incarnation: incarnation}
 	top := &l.checkpoints[len(l.checkpoints)-1]
 	if _, err := io.ReadFull(random, top[:]); err != nil {
 		return nil, fmt.Errorf("generate heartbeat hash chain: %w", err)
@@ -71,11 +71,11 @@ func NewLadder(random io.Reader, id pki.ID, incarnation uint64) (*Ladder, error)
 }
 
 // Anchor returns the end of the chain, which goes in the member record.
-func (l *Ladder) Anchor() Link { return l.checkpoints[0] }
+func (l *HashChain) Anchor() Link { return l.checkpoints[0] }
 
-// Link returns the link for a sequence number from 1 to LadderLength. It computes and caches a
+// Link returns the link for a sequence number from 1 to HashChainLength. It computes and caches a
 // segment at a time, because callers ask for consecutive links.
-func (l *Ladder) Link(sequence uint64) Link {
+func (l *HashChain) Link(sequence uint64) Link {
 	segmentEnd := (sequence + checkpointSpacing - 1) / checkpointSpacing
 	if l.segmentEnd != segmentEnd {
 		l.segmentEnd = segmentEnd
@@ -88,10 +88,10 @@ func (l *Ladder) Link(sequence uint64) Link {
 	return l.segment[(sequence-1)%checkpointSpacing]
 }
 
-// A Beat is a heartbeat: proof of a peer's progress, sent along with the version of its member
+// A Heartbeat is a heartbeat: proof of a peer's progress, sent along with the version of its member
 // record. A node produces one only by publishing its data signature.
-type Beat struct {
-	Sequence uint64 // 1 to LadderLength
+type Heartbeat struct {
+	Sequence uint64 // 1 to HashChainLength
 	Age      time.Duration
 	Link     Link
 }
@@ -105,23 +105,23 @@ type proof struct {
 	link     Link
 }
 
-// Proved caches the link of b as verified if the record is shared. See [Contact.Share].
-func (c *Contact) Proved(b Beat) {
+// Proved caches the link of b as verified if the record is shared. See [MemberRecord.Share].
+func (c *MemberRecord) Proved(b Heartbeat) {
 	if c.shared != nil {
 		*c.shared.proofs.at(b) = proof{b.Sequence, b.Link}
 	}
 }
 
 // at returns the cache slot for b.
-func (p *proofs) at(b Beat) *proof { return &p[b.Sequence%uint64(len(p))] }
+func (p *proofs) at(b Heartbeat) *proof { return &p[b.Sequence%uint64(len(p))] }
 
 // verifyLink reports whether the link of b hashes to the last verified link, and so to the anchor.
 // b must be newer than the stored heartbeat.
-func (e *Entry) verifyLink(b Beat) bool {
+func (e *Entry) verifyLink(b Heartbeat) bool {
 	if e.shared != nil && *e.shared.proofs.at(b) == (proof{b.Sequence, b.Link}) {
 		return true
 	}
-	if b.Link.steps(e.ID, e.Incarnation, b.Sequence-e.BeatSequence) != e.heartbeats.link {
+	if b.Link.steps(e.ID, e.Incarnation, b.Sequence-e.HeartbeatSequence) != e.heartbeats.link {
 		return false
 	}
 	e.Proved(b)

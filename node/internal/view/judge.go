@@ -22,7 +22,7 @@ func (v Verdict) String() string {
 }
 
 // Judge classifies a received member record without changing the view.
-func (v *View) Judge(now time.Time, c *Contact) Verdict {
+func (v *View) Judge(now time.Time, c *MemberRecord) Verdict {
 	if c.ID == v.self {
 		return Own
 	}
@@ -38,7 +38,7 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	switch {
 	case c.Sequence < e.Sequence || c.Incarnation < e.Incarnation:
 		return Old
-	case c.Sequence == e.Sequence && c.same(e.Contact):
+	case c.Sequence == e.Sequence && c.same(e.MemberRecord):
 		return Same
 	case c.Sequence == e.Sequence:
 		victim, ok := v.findSlot(c)
@@ -58,7 +58,7 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 }
 
 // rateLimits reports whether c, a newer record of the peer, exceeds its rate limit.
-func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
+func (e *Entry) rateLimits(now time.Time, c *MemberRecord) bool {
 	tokens := e.book.budget.refilled(now)
 	switch {
 	case c.Left && e.State != Left: // one graceful leave per accepted record is exempt
@@ -71,7 +71,7 @@ func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
 
 // needsSlot reports whether storing c in e takes a new slot, because the peer had left, was evicted
 // or has changed its mode.
-func (e *Entry) needsSlot(c *Contact) bool {
+func (e *Entry) needsSlot(c *MemberRecord) bool {
 	if e.State == Left || e.State == Evicted {
 		return true
 	}
@@ -79,7 +79,7 @@ func (e *Entry) needsSlot(c *Contact) bool {
 }
 
 // classifyUnknown is Judge for a peer that has no entry, but may have a tombstone.
-func (v *View) classifyUnknown(c *Contact) Verdict {
+func (v *View) classifyUnknown(c *MemberRecord) Verdict {
 	t, known := v.tombstones[c.ID]
 	if known && (c.Sequence < t.sequence || c.Incarnation < t.incarnation) {
 		return Old

@@ -15,7 +15,7 @@ type LeaveNotice struct {
 	Secret   Link
 }
 
-// Hash returns the Contact.LeaveProof of the run that n ends.
+// Hash returns the MemberRecord.LeaveProof of the run that n ends.
 func (n LeaveNotice) Hash() Link {
 	// The hash covers a domain label, the prefix and the secret.
 	var b [len("g2g/leave/v1") + 8 + 16]byte
@@ -27,13 +27,13 @@ func (n LeaveNotice) Hash() Link {
 }
 
 // LeaveNotice returns the short form of the record of a leave. Its Secret is zero if the record has none.
-func (c *Contact) LeaveNotice() LeaveNotice {
+func (c *MemberRecord) LeaveNotice() LeaveNotice {
 	return LeaveNotice{Prefix: c.ID.Prefix(), Sequence: c.low(), Secret: c.LeaveProof}
 }
 
 // Run identifies one start of the record's owner. A record without a LeaveProof has only its incarnation, which also
 // changes with each new heartbeat chain.
-func (c *Contact) Run() uint64 {
+func (c *MemberRecord) Run() uint64 {
 	proof := c.LeaveProof
 	switch {
 	case proof == Link{}:
@@ -73,21 +73,21 @@ func (v *View) MarkLeft(now time.Time, e *Entry) {
 	v.trimFallen()
 }
 
-// leftBeat is the heartbeat sequence that a digest gives for a peer that has left. No heartbeat is newer, and it
+// leftHeartbeat is the heartbeat sequence that a digest gives for a peer that has left. No heartbeat is newer, and it
 // keeps peers from repeating a leave that the sender has as a notice.
-const leftBeat = LadderLength
+const leftHeartbeat = HashChainLength
 
 // Misses reports whether the digest lists the member of a notice as it was before that leave.
 func (r *Reader) Misses(n LeaveNotice) bool {
 	i := r.position(n.Prefix)
-	if i <= 0 || r.digest[i].Beat == leftBeat {
+	if i <= 0 || r.digest[i].Heartbeat == leftHeartbeat {
 		return false
 	}
-	return int32(n.Sequence-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
+	return int32(n.Sequence-r.digest[i].RecordSequence) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 }
 
 // bothSawLeave reports whether both the view and the digest, at index i, list the peer of e as left. Their records may
 // still differ, if only one of them has the leave as a notice.
 func (r *Reader) bothSawLeave(e *Entry, i int) bool {
-	return e.State == Left && r.digest[i].Beat == leftBeat
+	return e.State == Left && r.digest[i].Heartbeat == leftHeartbeat
 }

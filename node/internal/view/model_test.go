@@ -11,7 +11,7 @@ import (
 type peerModel struct {
 	known                           bool
 	sequence, incarnation, minEpoch uint64
-	beat                            map[uint64]uint64 // by incarnation
+	heartbeat                       map[uint64]uint64 // by incarnation
 }
 
 // The test applies random records, heartbeats, drops and expirations to a few peers, with repeats and in any order. The view
@@ -19,24 +19,24 @@ type peerModel struct {
 func TestVersionsNeverGoBack(t *testing.T) {
 	g := newNetwork()
 	writers := make([]*writer, 5)
-	contacts := make([][]*Contact, len(writers))
-	ladders := make([][]*Ladder, len(writers)) // by writer, and then by incarnation from 1
+	memberRecords := make([][]*MemberRecord, len(writers))
+	hashChains := make([][]*HashChain, len(writers)) // by writer, and then by incarnation from 1
 
 	// Each writer has 12 records in three incarnations. The minimum epoch rises, and every fifth record is a leave.
 	for i := range writers {
 		w := g.writer(i, pki.Server)
 		writers[i] = w
-		ladders[i] = []*Ladder{nil}
+		hashChains[i] = []*HashChain{nil}
 		epoch := uint64(0)
 		for s := range uint64(12) {
 			if s%4 == 0 {
 				if s > 0 {
 					w.nextIncarnation()
 				}
-				ladders[i] = append(ladders[i], w.ladder)
+				hashChains[i] = append(hashChains[i], w.hashChain)
 			}
 			epoch += s % 2
-			contacts[i] = append(contacts[i], w.contact(s+1, func(c *Contact) { c.MinEpoch, c.Left = epoch, s%5 == 4 }))
+			memberRecords[i] = append(memberRecords[i], w.memberRecord(s+1, func(c *MemberRecord) { c.MinEpoch, c.Left = epoch, s%5 == 4 }))
 		}
 	}
 	accepted := 0
@@ -44,7 +44,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 		r := seeded(seed)
 		v, model, now := New(pki.ID{}), make([]peerModel, len(writers)), start
 		for i := range model {
-			model[i].beat = map[uint64]uint64{}
+			model[i].heartbeat = map[uint64]uint64{}
 		}
 		for range 300 {
 			now = now.Add(time.Duration(r.IntN(3000)) * time.Millisecond)
@@ -57,21 +57,21 @@ func TestVersionsNeverGoBack(t *testing.T) {
 				if e == nil {
 					break
 				}
-				beat := Beat{Sequence: sequence, Link: ladders[i][e.Incarnation].Link(sequence)}
-				before := e.BeatSequence
-				verdict := v.Advance(now, id, uint16(e.Sequence), beat)
-				advanced := verdict == Advanced || verdict == Revived || e.BeatSequence > before
-				wantAdvanced := sequence > m.beat[e.Incarnation]
+				heartbeat := Heartbeat{Sequence: sequence, Link: hashChains[i][e.Incarnation].Link(sequence)}
+				before := e.HeartbeatSequence
+				verdict := v.Advance(now, id, uint16(e.Sequence), heartbeat)
+				advanced := verdict == Advanced || verdict == Revived || e.HeartbeatSequence > before
+				wantAdvanced := sequence > m.heartbeat[e.Incarnation]
 				if advanced != wantAdvanced {
 					t.Fatalf("seed %d: heartbeat %d of incarnation %d: got verdict %d, which is wrong after heartbeat %d",
-						seed, sequence, e.Incarnation, verdict, m.beat[e.Incarnation])
+						seed, sequence, e.Incarnation, verdict, m.heartbeat[e.Incarnation])
 				}
-				m.beat[e.Incarnation] = max(sequence, m.beat[e.Incarnation])
+				m.heartbeat[e.Incarnation] = max(sequence, m.heartbeat[e.Incarnation])
 				if verdict == Revived {
 					v.Revive(now, id)
 				}
 			case 0, 1, 2, 3, 4: // a member record
-				c := contacts[i][r.IntN(len(contacts[i]))]
+				c := memberRecords[i][r.IntN(len(memberRecords[i]))]
 				verdict := v.Judge(now, c)
 				// The model has no rate limit, so it says nothing about a Hasty verdict.
 				if verdict != Hasty && (verdict == Newer) != m.accepts(v.Get(id), c) {
@@ -100,10 +100,10 @@ func TestVersionsNeverGoBack(t *testing.T) {
 			if e == nil {
 				continue
 			}
-			aliveWithoutHeartbeat := e.State == Alive && len(m.beat) == 0
-			if e.Sequence != m.sequence || e.BeatSequence != m.beat[e.Incarnation] || aliveWithoutHeartbeat {
+			aliveWithoutHeartbeat := e.State == Alive && len(m.heartbeat) == 0
+			if e.Sequence != m.sequence || e.HeartbeatSequence != m.heartbeat[e.Incarnation] || aliveWithoutHeartbeat {
 				t.Fatalf("seed %d: got record %d, heartbeat %d and state %s, which disagree with model %+v",
-					seed, e.Sequence, e.BeatSequence, e.State, *m)
+					seed, e.Sequence, e.HeartbeatSequence, e.State, *m)
 			}
 		}
 		checkBounds(t, v)
@@ -115,7 +115,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 
 // accepts reports whether the view should accept c: it is newer than all earlier records, or it repeats the latest record of a
 // peer that was dropped.
-func (m *peerModel) accepts(held *Entry, c *Contact) bool {
+func (m *peerModel) accepts(held *Entry, c *MemberRecord) bool {
 	if !m.known {
 		return true
 	}

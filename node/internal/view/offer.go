@@ -19,7 +19,7 @@ const (
 	OfferTCP       OfferFlags = 1 << iota // a TCP tunnel instead of a gRPC service
 	OfferGzip                             // the member accepts calls compressed with gzip
 	OfferChecked                          // the member checks the backend's health regularly
-	OfferUnhealthy                        // the backend is failing, so the name is not in Contact.Serves
+	OfferUnhealthy                        // the backend is failing, so the name is not in MemberRecord.Serves
 
 	OfferConnections OfferFlags = 32 // the gRPC route also accepts whole connections; package wire uses 16
 
@@ -28,7 +28,7 @@ const (
 	OfferApplication OfferFlags = 64
 
 	// OfferDown marks a TCP route whose backend is down, but whose recovery only a client's connection can show. The name
-	// stays in Contact.Serves, so that callers send such a connection now and then.
+	// stays in MemberRecord.Serves, so that callers send such a connection now and then.
 	OfferDown OfferFlags = 128
 )
 
@@ -46,7 +46,7 @@ func Available(offers []Offer) (names []string) {
 }
 
 // AllOffers returns c.Offers, or offers without flags if the record has only c.Serves.
-func (c *Contact) AllOffers() []Offer {
+func (c *MemberRecord) AllOffers() []Offer {
 	if len(c.Offers) > 0 {
 		return c.Offers
 	}

@@ -17,13 +17,15 @@ var provisionalAnchor = Link{1}
 
 // Provisional returns the unsigned record that the owner of c shows to unauthenticated clients. It has only what they need to
 // verify the member and to reach its gossip port. Its incarnation is the lowest, so it never replaces a full record.
-func (c *Contact) Provisional() Contact {
-	return Contact{
+func (c *MemberRecord) Provisional() MemberRecord {
+	return MemberRecord{
 		Name: c.Name, Mode: c.Mode, Chain: c.Chain, Addresses: c.Addresses, NotAfter: c.NotAfter, Left: c.Left,
 		Sequence: max(c.Sequence, provisionalLag+1) - provisionalLag,
 		Epoch:    1, Incarnation: 1, Anchor: provisionalAnchor, Period: time.Second, Features: provisionalFeatures,
 	}
 }
 
-// IsProvisional reports whether c comes from [Contact.Provisional].
-func (c *Contact) IsProvisional() bool { return c.Incarnation == 1 && c.Anchor == provisionalAnchor }
+// IsProvisional reports whether c comes from [MemberRecord.Provisional].
+func (c *MemberRecord) IsProvisional() bool {
+	return c.Incarnation == 1 && c.Anchor == provisionalAnchor
+}

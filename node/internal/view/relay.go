@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A Relay is the gossip address of a member that forwards connections to the owner of a [Contact].
+// A Relay is the gossip address of a member that forwards connections to the owner of a [MemberRecord].
 //
 // A member record lists relays separately from the node's own addresses. Those also feed the address cache and the
 // detection of duplicate identities, and a node without the relay feature flag would dial a relay without asking
@@ -24,7 +24,7 @@ type Relay struct {
 const relayMark = "/relay"
 
 // Paths returns the ways to connect to the record's owner. See [Paths].
-func (c *Contact) Paths() []string { return Paths(c.Addresses, c.Relays) }
+func (c *MemberRecord) Paths() []string { return Paths(c.Addresses, c.Relays) }
 
 // Paths returns the ways to connect to a member, in the order to try: its first address, its first
 // public IPv4 address, its relays, and then its other addresses. Use [SplitPath] to dial one.

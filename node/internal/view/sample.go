@@ -21,7 +21,7 @@ func (e *Entry) OnlySampled() bool { return e.Sampled && !e.protected() }
 // A branch of the admission tree has no larger share of the sample than of the view. Once c's branch has its share,
 // c replaces the peer of that branch that was sampled first. A member therefore cannot fill the sample by admitting
 // many nodes, and the choice does not depend on IDs, which it could generate at will.
-func (v *View) SqueezeSample(c *Contact) (dropped pki.ID, ok bool) {
+func (v *View) SqueezeSample(c *MemberRecord) (dropped pki.ID, ok bool) {
 	for t := v.tree.closest(pathOf(c)); t != nil; t = t.parent {
 		share := (t.size*v.SampleSize() + v.size - 1) / v.size // rounded up, so that every member can be sampled
 		count, first := t.sampled()

@@ -9,7 +9,7 @@ import (
 )
 
 // offerSample adds c to the sample if the view makes space for it.
-func offerSample(t *testing.T, v *View, now time.Time, c *Contact) {
+func offerSample(t *testing.T, v *View, now time.Time, c *MemberRecord) {
 	t.Helper()
 	if _, ok := v.SqueezeSample(c); ok {
 		put(t, v, now, c).Sampled = true
@@ -20,11 +20,11 @@ func offerSample(t *testing.T, v *View, now time.Time, c *Contact) {
 // share of the view. The rest holds the other members that arrived last.
 func TestNominatorCannotFillSample(t *testing.T) {
 	g := newNetwork()
-	sibling := func(n int) *Contact {
+	sibling := func(n int) *MemberRecord {
 		return fakeRecord(n, g.admit(g.root, g.chain, identity(n).Key(), pki.Server), start)
 	}
 	nominator := sibling(0)
-	descendant := func(n int) *Contact {
+	descendant := func(n int) *MemberRecord {
 		return fakeRecord(n, g.admit(identity(0), nominator.Chain, identity(n).Key(), pki.Server), start)
 	}
 	inBranch := func(e *Entry) bool { return e.Chain.Depth() > nominator.Chain.Depth() }
@@ -40,8 +40,8 @@ func TestNominatorCannotFillSample(t *testing.T) {
 		}
 
 		n := MaxServers
-		var last *Contact
-		for _, arrive := range []func(int) *Contact{descendant, sibling, descendant, sibling} {
+		var last *MemberRecord
+		for _, arrive := range []func(int) *MemberRecord{descendant, sibling, descendant, sibling} {
 			for range 2 * MaxSampled {
 				n++
 				last = arrive(n)
@@ -71,7 +71,7 @@ func TestSampleStaysInItsView(t *testing.T) {
 	offerSample(t, v, start, sampled)
 	v.Revive(start, sampled.ID)
 
-	copied := v.Read(1, nil).Delta(start, nil, MaxServers, MaxServers, 1<<20, 0).Contacts
+	copied := v.Read(1, nil).Delta(start, nil, MaxServers, MaxServers, 1<<20, 0).MemberRecords
 	if len(copied) != MaxServers-1 {
 		t.Errorf("an empty view is sent %d records, want %d", len(copied), MaxServers-1)
 	}

@@ -15,14 +15,14 @@ import (
 type Summary struct {
 	ID pki.ID
 	signature.Statement
-	Hash   uint64 // hash of the payload, with which a node reports the version that it has
-	Sealed pki.Envelope
+	Hash     uint64 // hash of the payload, with which a node reports the version that it has
+	Envelope pki.Envelope
 }
 
 // NewSummary returns the Summary for a statement and its signed envelope.
-func NewSummary(s signature.Statement, sealed pki.Envelope) *Summary {
-	hash := sha256.Sum256(sealed.Payload)
-	return &Summary{ID: sealed.Key.ID(), Statement: s, Hash: binary.BigEndian.Uint64(hash[:]), Sealed: sealed}
+func NewSummary(s signature.Statement, signed pki.Envelope) *Summary {
+	hash := sha256.Sum256(signed.Payload)
+	return &Summary{ID: signed.Key.ID(), Statement: s, Hash: binary.BigEndian.Uint64(hash[:]), Envelope: signed}
 }
 
 // TakeSummary stores s if it belongs to the peer and is newer than the stored data signature.

@@ -12,7 +12,7 @@ type tombstone struct {
 	sequence    uint64
 	incarnation uint64
 	anchor      Link
-	beat        uint64
+	heartbeat   uint64
 	link        Link
 	minEpoch    uint64
 	longLived   bool // the peer sent heartbeats for at least longLivedAfter
@@ -35,7 +35,7 @@ func (v *View) Drop(id pki.ID) {
 		sequence:    e.Sequence,
 		incarnation: e.Incarnation,
 		anchor:      e.Anchor,
-		beat:        e.BeatSequence,
+		heartbeat:   e.HeartbeatSequence,
 		link:        e.heartbeats.link,
 		minEpoch:    e.book.minEpoch,
 		longLived:   e.Seen.Sub(e.FirstSeen) >= longLivedAfter,

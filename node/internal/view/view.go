@@ -153,7 +153,7 @@ func (v *View) remove(i int) {
 
 // Put stores a record that Judge classified as Newer. It returns the entry, and the ID of the peer
 // that was dropped for it, if any.
-func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
+func (v *View) Put(now time.Time, c *MemberRecord) (e *Entry, dropped pki.ID) {
 	if i, ok := v.find(c.ID); ok {
 		e = v.entries[i]
 		if e.needsSlot(c) {
@@ -179,7 +179,7 @@ func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 
 	t, known := v.tombstones[c.ID]
 	if known && t.incarnation == c.Incarnation && t.anchor == c.Anchor {
-		e.BeatSequence, e.heartbeats.link = t.beat, t.link // a replayed heartbeat must not count as new
+		e.HeartbeatSequence, e.heartbeats.link = t.heartbeat, t.link // a replayed heartbeat must not count as new
 	}
 	e.book.minEpoch = max(c.MinEpoch, t.minEpoch)
 
@@ -194,7 +194,7 @@ func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 }
 
 // freeSlot drops the entry that c replaces in a full view, if any, and returns its ID.
-func (v *View) freeSlot(c *Contact) (dropped pki.ID) {
+func (v *View) freeSlot(c *MemberRecord) (dropped pki.ID) {
 	if victim, _ := v.findSlot(c); victim != nil {
 		dropped = victim.ID
 		v.Drop(dropped)
@@ -203,9 +203,9 @@ func (v *View) freeSlot(c *Contact) (dropped pki.ID) {
 }
 
 // replace stores c in e. Heartbeat verification restarts if the owner has begun a new hash chain.
-func (v *View) replace(now time.Time, e *Entry, c *Contact) {
+func (v *View) replace(now time.Time, e *Entry, c *MemberRecord) {
 	if c.Incarnation != e.Incarnation || c.Anchor != e.Anchor {
-		e.BeatSequence = 0
+		e.HeartbeatSequence = 0
 		e.heartbeats.link = c.Anchor
 	}
 
@@ -252,7 +252,7 @@ func (v *View) account(e *Entry, delta int) {
 		v.clients += delta
 	case delta > 0:
 		v.servers++
-		v.tree.insert(pathOf(e.Contact), e)
+		v.tree.insert(pathOf(e.MemberRecord), e)
 	default:
 		v.servers--
 		e.book.admission.branch.remove(e)
@@ -261,12 +261,12 @@ func (v *View) account(e *Entry, delta int) {
 
 // Settle resolves a Conflict so that all nodes agree. It keeps the record with the higher
 // incarnation or, on a tie, the payload that sorts first.
-func (v *View) Settle(now time.Time, c *Contact) {
+func (v *View) Settle(now time.Time, c *MemberRecord) {
 	e := v.Get(c.ID)
 	if e == nil || c.Incarnation < e.Incarnation {
 		return
 	}
-	if c.Incarnation > e.Incarnation || bytes.Compare(c.Sealed.Payload, e.Sealed.Payload) < 0 {
+	if c.Incarnation > e.Incarnation || bytes.Compare(c.Envelope.Payload, e.Envelope.Payload) < 0 {
 		v.replace(now, e, c)
 	}
 }
@@ -371,10 +371,10 @@ func (v *View) Revive(now time.Time, id pki.ID) (from State, dropped pki.ID, ok 
 	e := v.Get(id)
 	from = e.State
 	if from == Dead {
-		if _, ok := v.findSlot(e.Contact); !ok {
+		if _, ok := v.findSlot(e.MemberRecord); !ok {
 			return from, pki.ID{}, false
 		}
-		dropped = v.freeSlot(e.Contact)
+		dropped = v.freeSlot(e.MemberRecord)
 	}
 	v.setState(e, Alive)
 	e.Since = now

@@ -46,7 +46,7 @@ type writer struct {
 	chain       pki.Chain
 	mode        pki.Mode
 	incarnation uint64
-	ladder      *Ladder
+	hashChain   *HashChain
 }
 
 // writer returns the writer of identity n, which the root has admitted, in its first incarnation.
@@ -61,33 +61,33 @@ func (g testNetwork) writer(n int, mode pki.Mode) *writer {
 func (w *writer) nextIncarnation() {
 	w.incarnation++
 	seed := fmt.Appendf(nil, "%16x", w.incarnation)
-	w.ladder = testutil.Must(NewLadder(bytes.NewReader(seed), w.id.ID(), w.incarnation))
+	w.hashChain = testutil.Must(NewHashChain(bytes.NewReader(seed), w.id.ID(), w.incarnation))
 }
 
-// contact returns a member record with the given sequence and changes. Its payload is derived from the changed fields, so
+// memberRecord returns a member record with the given sequence and changes. Its payload is derived from the changed fields, so
 // that different records have different payloads.
-func (w *writer) contact(sequence uint64, changes ...func(*Contact)) *Contact {
-	c := &Contact{
+func (w *writer) memberRecord(sequence uint64, changes ...func(*MemberRecord)) *MemberRecord {
+	c := &MemberRecord{
 		ID: w.id.ID(), Key: w.id.Key(), Name: "n", Mode: w.mode, Sequence: sequence, NotAfter: start.Add(72 * time.Hour).Unix(),
-		Incarnation: w.incarnation, Anchor: w.ladder.Anchor(), Period: time.Second, Chain: w.chain,
+		Incarnation: w.incarnation, Anchor: w.hashChain.Anchor(), Period: time.Second, Chain: w.chain,
 	}
 	for _, change := range changes {
 		change(c)
 	}
-	c.Sealed.Payload = fmt.Appendf(nil, "%x %d %d %d %v %d %x", c.ID, c.Sequence, c.Incarnation, c.MinEpoch, c.Left, c.NotAfter, c.Anchor)
+	c.Envelope.Payload = fmt.Appendf(nil, "%x %d %d %d %v %d %x", c.ID, c.Sequence, c.Incarnation, c.MinEpoch, c.Left, c.NotAfter, c.Anchor)
 	return c
 }
 
-// beat returns the heartbeat with the given sequence number from the writer's current hash chain.
-func (w *writer) beat(sequence uint64) Beat {
-	return Beat{Sequence: sequence, Link: w.ladder.Link(sequence)}
+// heartbeat returns the heartbeat with the given sequence number from the writer's current hash chain.
+func (w *writer) heartbeat(sequence uint64) Heartbeat {
+	return Heartbeat{Sequence: sequence, Link: w.hashChain.Link(sequence)}
 }
 
-// left is a change for writer.contact that turns the record into a graceful leave.
-func left(c *Contact) { c.Left = true }
+// left is a change for writer.memberRecord that turns the record into a graceful leave.
+func left(c *MemberRecord) { c.Left = true }
 
 // put adds c to the view, and stops the test unless Judge returns Newer.
-func put(t *testing.T, v *View, now time.Time, c *Contact) *Entry {
+func put(t *testing.T, v *View, now time.Time, c *MemberRecord) *Entry {
 	t.Helper()
 	if verdict := v.Judge(now, c); verdict != Newer {
 		t.Fatalf("record %d: Judge = %s, want Newer", c.Sequence, verdict)
@@ -98,7 +98,7 @@ func put(t *testing.T, v *View, now time.Time, c *Contact) *Entry {
 
 // expectHeartbeat passes a heartbeat of record c to the view, and stops the test unless the verdict is want. If the verdict
 // is Revived, it also revives the peer.
-func expectHeartbeat(t *testing.T, v *View, now time.Time, c *Contact, b Beat, want BeatVerdict) {
+func expectHeartbeat(t *testing.T, v *View, now time.Time, c *MemberRecord, b Heartbeat, want HeartbeatVerdict) {
 	t.Helper()
 	got := v.Advance(now, c.ID, uint16(c.Sequence), b)
 	if got != want {
@@ -111,13 +111,13 @@ func expectHeartbeat(t *testing.T, v *View, now time.Time, c *Contact, b Beat, w
 
 // fakeRecord returns a fabricated member record with sequence 1, whose ID depends only on n. The ID has no key, and the chain
 // belongs to another member. View checks neither, so tests can create 100,000 records without signing them.
-func fakeRecord(n int, chain pki.Chain, now time.Time) *Contact {
+func fakeRecord(n int, chain pki.Chain, now time.Time) *MemberRecord {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(n))
 	id := pki.ID(sha256.Sum256(b[:]))
-	return &Contact{
+	return &MemberRecord{
 		ID: id, Mode: chain.Mode(), Sequence: 1, NotAfter: now.Add(72 * time.Hour).Unix(), Incarnation: 1,
-		Period: time.Second, Chain: chain, Sealed: pki.Envelope{Payload: id[:]},
+		Period: time.Second, Chain: chain, Envelope: pki.Envelope{Payload: id[:]},
 	}
 }
 
@@ -125,6 +125,6 @@ func fakeRecord(n int, chain pki.Chain, now time.Time) *Contact {
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 // Advance passes a heartbeat to the entry of a peer. recordSequence is that of the heartbeat's member record.
-func (v *View) Advance(now time.Time, id pki.ID, recordSequence uint16, b Beat) BeatVerdict {
+func (v *View) Advance(now time.Time, id pki.ID, recordSequence uint16, b Heartbeat) HeartbeatVerdict {
 	return v.Get(id).Advance(now, recordSequence, b)
 }

@@ -39,7 +39,7 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s records.SignedBroadcast, err
 // openBroadcast is [pki.OpenBroadcast] with a cache, because a node receives each broadcast from several peers.
 func (g *Gate) openBroadcast(e pki.Envelope) (pki.Broadcast, error) {
 	// Only the payload varies in length, so different envelopes cannot yield the same bytes.
-	hash := sha256.Sum256(slices.Concat(e.Key[:], e.Seal, e.Payload))
+	hash := sha256.Sum256(slices.Concat(e.Key[:], e.Signature, e.Payload))
 	if b, ok := g.opened.get(hash); ok {
 		return b, nil
 	}

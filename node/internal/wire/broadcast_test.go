@@ -14,7 +14,7 @@ import (
 // signBroadcast signs a broadcast and attaches the given chain as the sender's.
 func (nw *testNetwork) signBroadcast(by *pki.Identity, chain pki.Chain, b pki.Broadcast) records.SignedBroadcast {
 	b.Sender = by.Key()
-	return records.SignedBroadcast{Broadcast: b, Statement: testutil.Must(b.Seal(by, nw.genesis.Network())), Chain: chain}
+	return records.SignedBroadcast{Broadcast: b, Statement: testutil.Must(b.Sign(by, nw.genesis.Network())), Chain: chain}
 }
 
 // broadcasts returns a maximal broadcast from the server and a minimal one from the client.
@@ -32,16 +32,16 @@ func TestForgedBroadcasts(t *testing.T) {
 	good := nw.signBroadcast(nw.server, nw.serverChain, b)
 	otherGenesis := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), nw.founder, "other", now))
 	foreign, modified := good, good
-	foreign.Statement = testutil.Must(b.Seal(nw.server, otherGenesis.Network()))
+	foreign.Statement = testutil.Must(b.Sign(nw.server, otherGenesis.Network()))
 	modified.Statement.Payload = slices.Clone(good.Statement.Payload)
 	modified.Statement.Payload[len(modified.Statement.Payload)-1] ^= 1
 	badSignature, otherSender := good, good
-	badSignature.Statement.Seal = slices.Clone(good.Statement.Seal)
-	badSignature.Statement.Seal[0] ^= 1
+	badSignature.Statement.Signature = slices.Clone(good.Statement.Signature)
+	badSignature.Statement.Signature[0] ^= 1
 	otherSender.Statement.Key = nw.client.Key()
 	otherSender.Chain = nw.clientChain
 	badName := good
-	badName.Statement = testutil.Must(nw.server.Seal(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
+	badName.Statement = testutil.Must(nw.server.Sign(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
 		sent records.SignedBroadcast
 		want string

@@ -13,23 +13,23 @@ import (
 
 // Bind returns what both of a joiner's signatures cover: the connection, the parties, the token
 // with its nominator, and the member record as sent.
-func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, token pki.TokenID, record *view.Contact) pki.Binding {
+func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, token pki.TokenID, record *view.MemberRecord) pki.Binding {
 	return pki.Binding{
-		Exporter: exporter,
-		Nonce:    nonce,
-		Network:  network,
-		Acceptor: acceptor,
-		Joiner:   record.ID,
-		Token:    token,
-		Mode:     record.Mode,
-		Contact:  sha256.Sum256(record.Sealed.Payload),
+		Exporter:   exporter,
+		Nonce:      nonce,
+		Network:    network,
+		Acceptor:   acceptor,
+		Joiner:     record.ID,
+		Token:      token,
+		Mode:       record.Mode,
+		RecordHash: sha256.Sum256(record.Envelope.Payload),
 	}
 }
 
 // Claim validates, at the nominator, a claim that an acceptor forwarded. It checks only the length
 // of the two signatures. pki.Claim.Verify checks them, because its result decides what the joiner
 // may learn.
-func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (c pki.Claim, _ *view.Contact, err error) {
+func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (c pki.Claim, _ *view.MemberRecord, err error) {
 	defer reject(&c, &err, "read claim")
 	if n := len(pb.GetExporter()); n != pki.ExporterSize {
 		return c, nil, fmt.Errorf("TLS exporter value is %d bytes long, expected %d", n, pki.ExporterSize)
@@ -52,7 +52,7 @@ type claimer interface {
 // claim validates the fields that both claim messages share, and returns the claim and the joiner's
 // member record. It rebuilds the binding from its arguments, and checks only the length of the
 // claim's two signatures.
-func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.Pin, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte) (pki.Claim, *view.Contact, error) {
+func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.Pin, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte) (pki.Claim, *view.MemberRecord, error) {
 	tokenKey, err := pki.KeyFrom(pb.GetTokenKey())
 	if err != nil {
 		return pki.Claim{}, nil, fmt.Errorf("token: %w", err)
@@ -60,16 +60,16 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 
 	tokenSigSize := len(pb.GetTokenSeal())
 	identitySigSize := len(pb.GetIdentitySeal())
-	if tokenSigSize != pki.SealSize || identitySigSize != pki.SealSize {
+	if tokenSigSize != pki.SignatureSize || identitySigSize != pki.SignatureSize {
 		return pki.Claim{}, nil, fmt.Errorf("signatures are %d and %d bytes long, expected %d each",
-			tokenSigSize, identitySigSize, pki.SealSize)
+			tokenSigSize, identitySigSize, pki.SignatureSize)
 	}
 
 	requestedMode, err := parseMode(pb.GetMode())
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
-	record, err := g.JoinerContact(now, pb.GetContact())
+	record, err := g.JoinerMemberRecord(now, pb.GetContact())
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
@@ -79,20 +79,20 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 	}
 
 	return pki.Claim{
-		Binding:      Bind(g.network, acceptor, exporter, nonce, tokenKey.TokenID(nominator), record),
-		Nominator:    nominator,
-		TokenKey:     tokenKey,
-		JoinerKey:    record.Key,
-		TokenSeal:    bytes.Clone(pb.GetTokenSeal()),
-		IdentitySeal: bytes.Clone(pb.GetIdentitySeal()),
+		Binding:           Bind(g.network, acceptor, exporter, nonce, tokenKey.TokenID(nominator), record),
+		Nominator:         nominator,
+		TokenKey:          tokenKey,
+		JoinerKey:         record.Key,
+		TokenSignature:    bytes.Clone(pb.GetTokenSeal()),
+		IdentitySignature: bytes.Clone(pb.GetIdentitySeal()),
 	}, record, nil
 }
 
 // EncodeClaim returns the request that forwards a claim to the nominator.
-func EncodeClaim(c pki.Claim, record *view.Contact) *gossippb.ClaimRequest {
+func EncodeClaim(c pki.Claim, record *view.MemberRecord) *gossippb.ClaimRequest {
 	return &gossippb.ClaimRequest{
-		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Sealed),
-		TokenSeal: c.TokenSeal, IdentitySeal: c.IdentitySeal,
+		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Envelope),
+		TokenSeal: c.TokenSignature, IdentitySeal: c.IdentitySignature,
 		Exporter: c.Binding.Exporter[:], Nonce: c.Binding.Nonce[:],
 	}
 }

@@ -17,7 +17,7 @@ func TestDiagnosisIsValidated(t *testing.T) {
 	c := nw.sign(nw.server, nw.serverRecord)
 	roundTrip := func(own bool, findings ...string) (sent, got *Diagnosis, err error) {
 		sent = &Diagnosis{Findings: findings, CertificateOverdue: true, SawClone: true, Clock: time.UnixMilli(1_800_000_000_123)}
-		r, err := ParseRecord(c.ID, c.Name, EncodeRecord(Record{Contact: c, State: view.Alive, Own: own, Diagnosis: sent}, false), nil)
+		r, err := ParseRecord(c.ID, c.Name, EncodeRecord(Record{MemberRecord: c, State: view.Alive, Own: own, Diagnosis: sent}, false), nil)
 		return sent, r.Diagnosis, err
 	}
 

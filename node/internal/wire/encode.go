@@ -17,13 +17,13 @@ func Encode(m gossip.Message) proto.Message {
 	switch m := m.(type) {
 	case gossip.JoinRequest:
 		return &gossippb.JoinRequest{
-			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact),
+			Contact: Envelope(m.MemberRecord.Envelope), Beat: joinHeartbeatBytes(m.Heartbeat, m.MemberRecord),
 			Active: m.Active, Urgent: m.Urgent, Sample: m.Sample, Parted: m.Parted,
 		}
 	case gossip.JoinResponse:
 		return &gossippb.JoinResponse{
-			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active,
-			ObservedAddress: m.Observed, Contacts: envelopes(m.Contacts),
+			Contact: Envelope(m.MemberRecord.Envelope), Beat: joinHeartbeatBytes(m.Heartbeat, m.MemberRecord), Active: m.Active,
+			ObservedAddress: m.Observed, Contacts: envelopes(m.MemberRecords),
 		}
 	case gossip.ExchangeRequest:
 		return encodeExchangeRequest(m)
@@ -38,14 +38,14 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PullResponse:
 		return encodePullResponse(m)
 	case gossip.ProbeRequest:
-		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: ownHeartbeatBytes(m.Beat)}
+		return &gossippb.ProbeRequest{Contact: uint32(m.RecordSequence), Beat: ownHeartbeatBytes(m.Heartbeat)}
 	case gossip.ProbeResponse:
 		return probeResponseBytes(m)
 	case gossip.HintRequest:
 		return &gossippb.HintRequest{Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints)}
 	case gossip.HintResponse:
 		return &gossippb.HintResponse{
-			Beats: heartbeatBytes(m.Beats), Contacts: envelopes(m.Contacts),
+			Beats: heartbeatBytes(m.Heartbeats), Contacts: envelopes(m.MemberRecords),
 			Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints), LeaveNotices: leaveNoticeBytes(m.LeaveNotices),
 		}
 	case gossip.SignatureRequest:
@@ -68,12 +68,12 @@ func encodeExchangeRequest(m gossip.ExchangeRequest) proto.Message {
 	pb := exchangeRequestWith(m.Hashes)
 	pb.Salt = m.Salt
 	pb.Digest = digestBytes(m.Digest)
-	pb.Beats = heartbeatBytes(m.Beats)
+	pb.Beats = heartbeatBytes(m.Heartbeats)
 	pb.AliveHash = m.AliveHash
 	pb.Hints = hintBytes(m.Hints)
 	pb.Exited = exitedBits(m.Hints)
 	pb.Full = m.Full
-	pb.Refill = uint32(m.Refill) //nolint:gosec // at most MaxContacts
+	pb.Refill = uint32(m.Refill) //nolint:gosec // at most MaxMemberRecords
 	pb.Active = m.Active
 	pb.Signature = summaryEnvelope(m.Summary)
 	pb.SignatureHeld = m.SummaryHeld
@@ -85,8 +85,8 @@ func encodeExchangeRequest(m gossip.ExchangeRequest) proto.Message {
 
 func encodeExchangeResponse(m gossip.ExchangeResponse) proto.Message {
 	pb := exchangeResponseWith(m.Hashes)
-	pb.Beats = heartbeatBytes(m.Beats)
-	pb.Contacts = envelopes(m.Contacts)
+	pb.Beats = heartbeatBytes(m.Heartbeats)
+	pb.Contacts = envelopes(m.MemberRecords)
 	pb.AliveHash = m.AliveHash
 	pb.Hints = hintBytes(m.Hints)
 	pb.Exited = exitedBits(m.Hints)
@@ -104,11 +104,11 @@ func encodeExchangeResponse(m gossip.ExchangeResponse) proto.Message {
 
 func encodePushRequest(m gossip.PushRequest) proto.Message {
 	pb := pushRequestWith(m.Records)
-	pb.Contacts = envelopes(m.Contacts)
-	pb.Beats = heartbeatBytes(m.Beats)
+	pb.Contacts = envelopes(m.MemberRecords)
+	pb.Beats = heartbeatBytes(m.Heartbeats)
 	pb.Reached = m.Reached
 	pb.Parted = m.Parted
-	pb.RulingsHash = m.Hashes[gossip.Rulings]
+	pb.RulingsHash = m.Hashes[gossip.Revocations]
 	pb.GrantsHash = m.Hashes[gossip.Grants]
 	pb.Absences = lists.Map(m.Absences, absenceMessage)
 	pb.LeaveNotices = leaveNoticeBytes(m.LeaveNotices)
@@ -117,11 +117,11 @@ func encodePushRequest(m gossip.PushRequest) proto.Message {
 }
 
 // envelopes returns the signed form of each member record.
-func envelopes(records []*view.Contact) []*gossippb.Envelope {
-	return lists.Map(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
+func envelopes(records []*view.MemberRecord) []*gossippb.Envelope {
+	return lists.Map(records, func(c *view.MemberRecord) *gossippb.Envelope { return Envelope(c.Envelope) })
 }
 
 // joinHeartbeatBytes encodes the optional heartbeat of a join's sender, whose member record is c.
-func joinHeartbeatBytes(heartbeat view.Beat, c *view.Contact) []byte {
-	return ownHeartbeatBytes(gossip.IndexedBeat{Contact: lowSequence(c), Beat: heartbeat})
+func joinHeartbeatBytes(heartbeat view.Heartbeat, c *view.MemberRecord) []byte {
+	return ownHeartbeatBytes(gossip.IndexedHeartbeat{RecordSequence: lowSequence(c), Heartbeat: heartbeat})
 }

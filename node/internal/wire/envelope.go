@@ -11,7 +11,7 @@ import (
 
 // Envelope converts a signed statement to protobuf.
 func Envelope(e pki.Envelope) *gossippb.Envelope {
-	return &gossippb.Envelope{Key: e.Key[:], Payload: e.Payload, Seal: e.Seal}
+	return &gossippb.Envelope{Key: e.Key[:], Payload: e.Payload, Seal: e.Signature}
 }
 
 // ParseEnvelope returns a copy of a signed statement. It checks lengths, but not the signature.
@@ -26,15 +26,15 @@ func ParseEnvelope(pb *gossippb.Envelope) (pki.Envelope, error) {
 	if n := len(pb.GetPayload()); n > pki.MaxPayload {
 		return pki.Envelope{}, fmt.Errorf("envelope: payload is too large: %d bytes (maximum %d)", n, pki.MaxPayload)
 	}
-	if n := len(pb.GetSeal()); n != pki.SealSize {
-		return pki.Envelope{}, fmt.Errorf("envelope: signature is %d bytes long, expected %d", n, pki.SealSize)
+	if n := len(pb.GetSeal()); n != pki.SignatureSize {
+		return pki.Envelope{}, fmt.Errorf("envelope: signature is %d bytes long, expected %d", n, pki.SignatureSize)
 	}
-	return pki.Envelope{Key: key, Payload: bytes.Clone(pb.GetPayload()), Seal: bytes.Clone(pb.GetSeal())}, nil
+	return pki.Envelope{Key: key, Payload: bytes.Clone(pb.GetPayload()), Signature: bytes.Clone(pb.GetSeal())}, nil
 }
 
 // sameEnvelope reports whether two envelopes have the same key, payload and signature.
 func sameEnvelope(a, b pki.Envelope) bool {
-	return a.Key == b.Key && bytes.Equal(a.Payload, b.Payload) && bytes.Equal(a.Seal, b.Seal)
+	return a.Key == b.Key && bytes.Equal(a.Payload, b.Payload) && bytes.Equal(a.Signature, b.Signature)
 }
 
 // parseMode converts a mode from protobuf, and rejects unknown values.

@@ -14,21 +14,21 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// The gate accepts only member records that SealContact would sign with the same fields. The fuzzed payload is correctly
+// The gate accepts only member records that SignMemberRecord would sign with the same fields. The fuzzed payload is correctly
 // signed, as a malicious member's could be.
-func FuzzContact(f *testing.F) {
+func FuzzMemberRecord(f *testing.F) {
 	nw := newNetwork()
-	f.Add(nw.signedServerRecord().Sealed.Payload, false)
-	f.Add(nw.sign(nw.joiner, nw.joinerRecord).Sealed.Payload, true)
-	f.Add(nw.largestRecord(100).Sealed.Payload, false)
+	f.Add(nw.signedServerRecord().Envelope.Payload, false)
+	f.Add(nw.sign(nw.joiner, nw.joinerRecord).Envelope.Payload, true)
+	f.Add(nw.largestRecord(100).Envelope.Payload, false)
 	f.Fuzz(func(t *testing.T, payload []byte, asJoiner bool) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
 		}
 		gate := NewGate(nw.genesis) // a new gate, so that one input's cached state cannot affect the next
-		read, owner := gate.Contact, nw.server
+		read, owner := gate.MemberRecord, nw.server
 		if asJoiner {
-			read, owner = gate.JoinerContact, nw.joiner
+			read, owner = gate.JoinerMemberRecord, nw.joiner
 		}
 		c, err := read(now, nw.signPayload(owner, payload))
 		if err != nil {
@@ -37,14 +37,14 @@ func FuzzContact(f *testing.F) {
 			}
 			return
 		}
-		again, err := SealContact(owner, nw.genesis.Network(), *c)
+		again, err := SignMemberRecord(owner, nw.genesis.Network(), *c)
 		if err != nil {
 			t.Fatalf("the gate accepted a record that SealContact refuses: %v", err)
 		}
 		// Compare only the fields, because one record can have several encodings. Copying turns empty slices into nil.
-		again.Sealed = c.Sealed
+		again.Envelope = c.Envelope
 		normalized := *c
-		normalized.Addresses, normalized.Services = append([]string(nil), c.Addresses...), append([]string(nil), c.Services...)
+		normalized.Addresses, normalized.Seeds = append([]string(nil), c.Addresses...), append([]string(nil), c.Seeds...)
 		normalized.Serves = append([]string(nil), c.Serves...)
 		if !reflect.DeepEqual(again, &normalized) {
 			t.Fatalf("\ngot  %+v\nwant %+v", again, c)
@@ -108,7 +108,7 @@ func FuzzRefutation(f *testing.F) {
 		func(pb proto.Message) (gossip.Message, error) {
 			return NewGate(nw.genesis).Response(now, pb, gossip.HintRequest{Hints: hints(2)})
 		},
-		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{nw.signedServerRecord()}})
+		gossip.HintResponse{Heartbeats: []gossip.IndexedHeartbeat{heartbeat(2, 2), heartbeat(1, 77)}, MemberRecords: []*view.MemberRecord{nw.signedServerRecord()}})
 }
 
 // Every probe response that the gate accepts survives a round trip.
@@ -118,7 +118,7 @@ func FuzzProbed(f *testing.F) {
 		func(pb proto.Message) (gossip.Message, error) {
 			return NewGate(nw.genesis).Response(now, pb, gossip.ProbeRequest{})
 		},
-		gossip.ProbeResponse{Beat: beat(0, 2), Contact: nw.signedServerRecord()}, gossip.ProbeResponse{})
+		gossip.ProbeResponse{Heartbeat: heartbeat(0, 2), MemberRecord: nw.signedServerRecord()}, gossip.ProbeResponse{})
 }
 
 // Every join request that the gate accepts survives a round trip.
@@ -139,23 +139,23 @@ func FuzzNominations(f *testing.F) {
 }
 
 // Any list of heartbeats that parses encodes to the same bytes, and has only indexes below the limit.
-func FuzzBeats(f *testing.F) {
-	f.Add(heartbeatBytes([]gossip.IndexedBeat{beat(1, 9), beat(0, 8)}), 2)
+func FuzzHeartbeats(f *testing.F) {
+	f.Add(heartbeatBytes([]gossip.IndexedHeartbeat{heartbeat(1, 9), heartbeat(0, 8)}), 2)
 	f.Add([]byte{}, 0)
 	f.Fuzz(func(t *testing.T, b []byte, limit int) {
-		beats, err := parseHeartbeats(b, limit)
+		heartbeats, err := parseHeartbeats(b, limit)
 		if err != nil {
-			if beats != nil {
-				t.Fatalf("got %v with error %v, want nil", beats, err)
+			if heartbeats != nil {
+				t.Fatalf("got %v with error %v, want nil", heartbeats, err)
 			}
 			return
 		}
-		if got := heartbeatBytes(beats); string(got) != string(b) {
+		if got := heartbeatBytes(heartbeats); string(got) != string(b) {
 			t.Fatalf("got  %x\nwant %x", got, b)
 		}
-		for _, beat := range beats {
-			if beat.Index < 0 || beat.Index >= limit {
-				t.Fatalf("got heartbeat index %d, want it in [0, %d)", beat.Index, limit)
+		for _, heartbeat := range heartbeats {
+			if heartbeat.Index < 0 || heartbeat.Index >= limit {
+				t.Fatalf("got heartbeat index %d, want it in [0, %d)", heartbeat.Index, limit)
 			}
 		}
 	})
@@ -164,8 +164,8 @@ func FuzzBeats(f *testing.F) {
 // Every claim that the gate accepts survives a round trip. A rejected claim yields zero values.
 func FuzzClaim(f *testing.F) {
 	nw := newNetwork()
-	claim, contact := nw.validClaim()
-	f.Add(testutil.Must(proto.Marshal(EncodeClaim(claim, contact))))
+	claim, memberRecord := nw.validClaim()
+	f.Add(testutil.Must(proto.Marshal(EncodeClaim(claim, memberRecord))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.ClaimRequest
 		if proto.Unmarshal(b, &pb) != nil {
@@ -201,12 +201,12 @@ func FuzzWelcome(f *testing.F) {
 	})
 }
 
-// The gate accepts only data signatures that are within the size limit of their form, and that SealSummary would sign in
+// The gate accepts only data signatures that are within the size limit of their form, and that SignSummary would sign in
 // the same way. The fuzzed payload is correctly signed, as a lying member's could be.
 func FuzzSummary(f *testing.F) {
 	nw := newNetwork()
-	f.Add(nw.summary(200).Sealed.Payload, true)
-	f.Add(nw.full(1024).Sealed.Payload, false)
+	f.Add(nw.summary(200).Envelope.Payload, true)
+	f.Add(nw.full(1024).Envelope.Payload, false)
 	f.Fuzz(func(t *testing.T, payload []byte, short bool) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
@@ -222,7 +222,7 @@ func FuzzSummary(f *testing.F) {
 			}
 			return
 		}
-		again, err := SealSummary(nw.server, nw.genesis.Network(), s.Statement)
+		again, err := SignSummary(nw.server, nw.genesis.Network(), s.Statement)
 		if err != nil || !reflect.DeepEqual(again, s) || len(payload) > maxSize {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, s)
 		}

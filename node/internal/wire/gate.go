@@ -36,21 +36,21 @@ const (
 //     prefixes and broadcasts, dropping the oldest. A node that keeps restarting thus takes one entry.
 //  3. Checks that depend on the clock are never cached.
 type Gate struct {
-	genesis  pki.Genesis
-	network  pki.NetworkID
-	contacts cache[*view.Contact] // by key
-	chains   cache[pki.Chain]     // by hash, as the links
-	links    cache[struct{}]      // chain prefixes
-	opened   cache[pki.Broadcast] // by the hash of the envelope
-	counts   struct{ contacts, chains, known atomic.Uint64 }
+	genesis         pki.Genesis
+	network         pki.NetworkID
+	verifiedRecords cache[*view.MemberRecord] // by key
+	chains          cache[pki.Chain]          // by hash, as the links
+	links           cache[struct{}]           // chain prefixes
+	opened          cache[pki.Broadcast]      // by the hash of the envelope
+	counts          struct{ verifiedRecords, chains, known atomic.Uint64 }
 }
 
 // Counts holds the number of verified member records and chains, and of cache hits.
-type Counts struct{ Contacts, Chains, Known uint64 }
+type Counts struct{ MemberRecords, Chains, Known uint64 }
 
 // Counts returns the current counts.
 func (g *Gate) Counts() Counts {
-	return Counts{Contacts: g.counts.contacts.Load(), Chains: g.counts.chains.Load(), Known: g.counts.known.Load()}
+	return Counts{MemberRecords: g.counts.verifiedRecords.Load(), Chains: g.counts.chains.Load(), Known: g.counts.known.Load()}
 }
 
 // NewGate returns a gate for a network. The genesis record must have been verified.

@@ -39,7 +39,7 @@ func grantMessage(s records.SignedGrant) *gossippb.Grant {
 }
 
 // EncodeGrant encodes a grant for a file: 1 if it marks a dropped signer and otherwise 0, and then
-// the same fields as in [EncodeRuling].
+// the same fields as in [EncodeRevocation].
 func EncodeGrant(s records.SignedGrant) []byte {
 	b := []byte{0}
 	if s.Dropped {

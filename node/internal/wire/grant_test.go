@@ -16,7 +16,7 @@ var web = testutil.Must(pki.NewRoles("web"))
 // signGrant signs payload as a grant and attaches the given chain as the signer's.
 func (nw *testNetwork) signGrant(signer *pki.Identity, chain pki.Chain, payload []byte) records.SignedGrant {
 	network := nw.genesis.Network()
-	return testutil.Must(records.OpenGrant(testutil.Must(signer.Seal(pki.DomainGrant, network, payload)), chain, network))
+	return testutil.Must(records.OpenGrant(testutil.Must(signer.Sign(pki.DomainGrant, network, payload)), chain, network))
 }
 
 // grants returns valid grants. The last has a format that this version does not know.
@@ -35,8 +35,8 @@ func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	payload := pki.Grant{Token: pki.TokenID{1}, Version: 1, Roles: web}.Payload()
 	changed, otherDomain, malformed := nw.grants()[0], nw.grants()[0], nw.grants()[0]
 	changed.Statement.Payload = bytes.Replace(changed.Statement.Payload, []byte("web"), []byte("dba"), 1)
-	otherDomain.Statement = testutil.Must(nw.server.Seal(pki.DomainRuling, nw.genesis.Network(), payload))
-	malformed.Statement = testutil.Must(nw.server.Seal(pki.DomainGrant, nw.genesis.Network(), payload[:len(payload)-1]))
+	otherDomain.Statement = testutil.Must(nw.server.Sign(pki.DomainRevocation, nw.genesis.Network(), payload))
+	malformed.Statement = testutil.Must(nw.server.Sign(pki.DomainGrant, nw.genesis.Network(), payload[:len(payload)-1]))
 	for name, g := range map[string]records.SignedGrant{
 		// seededIdentity(9) is not a member.
 		"no chain":         nw.signGrant(seededIdentity(9), pki.Chain{}, payload),

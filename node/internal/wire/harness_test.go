@@ -25,8 +25,8 @@ type testNetwork struct {
 	founder, server, client, joiner *pki.Identity
 	serverChain, clientChain        pki.Chain
 	gate                            *Gate
-	serverRecord, clientRecord      view.Contact // unsigned, so that a test can edit them
-	joinerRecord                    view.Contact
+	serverRecord, clientRecord      view.MemberRecord // unsigned, so that a test can edit them
+	joinerRecord                    view.MemberRecord
 	token                           pki.Token
 	nomination                      pki.Nomination
 	exporter, nonce                 [32]byte
@@ -51,7 +51,7 @@ func newNetwork() *testNetwork {
 	nw.gate = NewGate(nw.genesis)
 	nw.serverRecord = newMemberRecord("oak", pki.Server, nw.serverChain)
 	nw.serverRecord.Addresses = []string{"10.0.0.1:7401", "[2001:db8::1]:7401", "oak.example.org:7401"}
-	nw.serverRecord.Services = []string{"seeds.example.org:7401"}
+	nw.serverRecord.Seeds = []string{"seeds.example.org:7401"}
 	nw.serverRecord.Serves = []string{"grpc.health.v1.Health", "pkg.Search"}
 	nw.clientRecord = newMemberRecord("leaf", pki.Client, nw.clientChain)
 	nw.joinerRecord = newMemberRecord("new", pki.Client, pki.Chain{})
@@ -61,28 +61,30 @@ func newNetwork() *testNetwork {
 
 // newMemberRecord returns an unsigned member record without addresses that expires 72 hours after now. The low 16 bits of
 // its sequence, which its heartbeats carry, are 2.
-func newMemberRecord(name string, mode pki.Mode, chain pki.Chain) view.Contact {
-	return view.Contact{
+func newMemberRecord(name string, mode pki.Mode, chain pki.Chain) view.MemberRecord {
+	return view.MemberRecord{
 		Name: name, Mode: mode, Sequence: 0x1_0002, NotAfter: now.Add(72 * time.Hour).Unix(), Epoch: 7, MinEpoch: 5, Incarnation: 3,
 		Anchor: view.Link{9}, Period: time.Second, Chain: chain,
 	}
 }
 
 // sign signs a member record, or panics if it is invalid.
-func (nw *testNetwork) sign(i *pki.Identity, c view.Contact) *view.Contact {
-	return testutil.Must(SealContact(i, nw.genesis.Network(), c))
+func (nw *testNetwork) sign(i *pki.Identity, c view.MemberRecord) *view.MemberRecord {
+	return testutil.Must(SignMemberRecord(i, nw.genesis.Network(), c))
 }
 
 // signedServerRecord returns the signed record of the server-mode member, whose name is oak.
-func (nw *testNetwork) signedServerRecord() *view.Contact { return nw.sign(nw.server, nw.serverRecord) }
+func (nw *testNetwork) signedServerRecord() *view.MemberRecord {
+	return nw.sign(nw.server, nw.serverRecord)
+}
 
 // signPayload signs arbitrary bytes as a member record.
 func (nw *testNetwork) signPayload(i *pki.Identity, payload []byte) *gossippb.Envelope {
-	return Envelope(testutil.Must(i.Seal(pki.DomainContact, nw.genesis.Network(), payload)))
+	return Envelope(testutil.Must(i.Sign(pki.DomainMemberRecord, nw.genesis.Network(), payload)))
 }
 
 // editedServerRecord applies change to the server's record and signs it, bypassing the validation in
-// SealContact.
+// SignMemberRecord.
 func (nw *testNetwork) editedServerRecord(change func(*gossippb.Contact)) *gossippb.Envelope {
 	pb := memberRecordPayload(nw.genesis.Network(), nw.signedServerRecord())
 	change(pb)
@@ -90,12 +92,12 @@ func (nw *testNetwork) editedServerRecord(change func(*gossippb.Contact)) *gossi
 }
 
 // binding returns the binding of a registration at the server by the owner of c.
-func (nw *testNetwork) binding(c *view.Contact) pki.Binding {
+func (nw *testNetwork) binding(c *view.MemberRecord) pki.Binding {
 	return Bind(nw.genesis.Network(), nw.server.ID(), nw.exporter, nw.nonce, nw.token.ID(), c)
 }
 
 // validClaim returns the joiner's claim to the token, and the joiner's signed record.
-func (nw *testNetwork) validClaim() (pki.Claim, *view.Contact) {
+func (nw *testNetwork) validClaim() (pki.Claim, *view.MemberRecord) {
 	record := nw.sign(nw.joiner, nw.joinerRecord)
 	b := nw.binding(record)
 	tokenSignature, identitySignature, err := nw.token.Claim(nw.joiner, b)
@@ -104,7 +106,7 @@ func (nw *testNetwork) validClaim() (pki.Claim, *view.Contact) {
 	}
 	return pki.Claim{
 		Binding: b, Nominator: nw.token.Nominator, TokenKey: nw.token.Key(), JoinerKey: nw.joiner.Key(),
-		TokenSeal: tokenSignature, IdentitySeal: identitySignature,
+		TokenSignature: tokenSignature, IdentitySignature: identitySignature,
 	}, record
 }
 
@@ -123,7 +125,7 @@ func (nw *testNetwork) chainOfDepth(depth int, seed byte) (pki.Chain, *pki.Ident
 }
 
 // largestRecord returns a member record whose payload has exactly pki.MaxPayload bytes.
-func (nw *testNetwork) largestRecord(seed byte) *view.Contact {
+func (nw *testNetwork) largestRecord(seed byte) *view.MemberRecord {
 	chain, owner := nw.chainOfDepth(pki.MaxDepth, seed)
 	c := newMemberRecord("a", pki.Server, chain)
 	c.Sequence, c.Epoch, c.Incarnation = 1<<63, 1<<63, 1<<63
@@ -132,22 +134,22 @@ func (nw *testNetwork) largestRecord(seed byte) *view.Contact {
 	}
 	// Add seed addresses of 59 characters while they fit, and fill the rest with a shorter one.
 	for i := 0; ; i++ {
-		next := slices.Concat(c.Services, []string{fmt.Sprintf("%s%02d.example.org:7401", bytes.Repeat([]byte{'y'}, 40), i)})
+		next := slices.Concat(c.Seeds, []string{fmt.Sprintf("%s%02d.example.org:7401", bytes.Repeat([]byte{'y'}, 40), i)})
 		if remaining := pki.MaxPayload - payloadSize(nw, &c); remaining < 62 {
 			// A seed address takes two bytes more than its characters, for its tag and length.
-			c.Services = append(c.Services, string(bytes.Repeat([]byte{'z'}, remaining-2-len(":1")))+":1")
+			c.Seeds = append(c.Seeds, string(bytes.Repeat([]byte{'z'}, remaining-2-len(":1")))+":1")
 			break
 		}
-		c.Services = next
+		c.Seeds = next
 	}
 	signed := nw.sign(owner, c)
-	if len(signed.Sealed.Payload) != pki.MaxPayload {
-		panic(fmt.Sprintf("largest member record has %d bytes, want %d", len(signed.Sealed.Payload), pki.MaxPayload))
+	if len(signed.Envelope.Payload) != pki.MaxPayload {
+		panic(fmt.Sprintf("largest member record has %d bytes, want %d", len(signed.Envelope.Payload), pki.MaxPayload))
 	}
 	return signed
 }
 
-func payloadSize(nw *testNetwork, c *view.Contact) int {
+func payloadSize(nw *testNetwork, c *view.MemberRecord) int {
 	return proto.Size(memberRecordPayload(nw.genesis.Network(), c))
 }
 

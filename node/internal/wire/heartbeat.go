@@ -27,13 +27,13 @@ const (
 	ageUnit = 10 * time.Millisecond // of a heartbeat's age
 )
 
-// parseHeartbeats parses up to gossip.MaxBeats heartbeats with distinct indexes below limit.
-func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
-	n, err := countOf("heartbeats", b, heartbeatSize, gossip.MaxBeats)
+// parseHeartbeats parses up to gossip.MaxHeartbeats heartbeats with distinct indexes below limit.
+func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedHeartbeat, error) {
+	n, err := countOf("heartbeats", b, heartbeatSize, gossip.MaxHeartbeats)
 	if err != nil || n == 0 {
 		return nil, err
 	}
-	heartbeats := make([]gossip.IndexedBeat, 0, n)
+	heartbeats := make([]gossip.IndexedHeartbeat, 0, n)
 	seen := make(map[int]bool, n)
 	for ; len(b) > 0; b = b[heartbeatSize:] {
 		heartbeat := parseHeartbeat(b)
@@ -42,8 +42,8 @@ func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
 			return nil, fmt.Errorf("heartbeat index %d is out of range (%d entries)", heartbeat.Index, limit)
 		case seen[heartbeat.Index]:
 			return nil, fmt.Errorf("duplicate heartbeat at index %d", heartbeat.Index)
-		case heartbeat.Sequence == 0 || heartbeat.Sequence > view.LadderLength:
-			return nil, fmt.Errorf("heartbeat sequence %d is out of range (1 to %d)", heartbeat.Sequence, view.LadderLength)
+		case heartbeat.Sequence == 0 || heartbeat.Sequence > view.HashChainLength:
+			return nil, fmt.Errorf("heartbeat sequence %d is out of range (1 to %d)", heartbeat.Sequence, view.HashChainLength)
 		}
 		seen[heartbeat.Index] = true
 		heartbeats = append(heartbeats, heartbeat)
@@ -52,11 +52,11 @@ func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
 }
 
 // parseHeartbeat decodes the first heartbeatSize bytes of b without validating the fields.
-func parseHeartbeat(b []byte) gossip.IndexedBeat {
-	return gossip.IndexedBeat{
-		Index:   int(binary.BigEndian.Uint16(b)),
-		Contact: binary.BigEndian.Uint16(b[2:]),
-		Beat: view.Beat{
+func parseHeartbeat(b []byte) gossip.IndexedHeartbeat {
+	return gossip.IndexedHeartbeat{
+		Index:          int(binary.BigEndian.Uint16(b)),
+		RecordSequence: binary.BigEndian.Uint16(b[2:]),
+		Heartbeat: view.Heartbeat{
 			Sequence: uint64(binary.BigEndian.Uint16(b[4:])),
 			Age:      time.Duration(binary.BigEndian.Uint16(b[6:])) * ageUnit,
 			Link:     view.Link(b[8:heartbeatSize]),
@@ -79,9 +79,9 @@ func countOf(what string, b []byte, size, limit int) (int, error) {
 // checkIndexes returns an error if a heartbeat does not match the member record at its index. Index
 // firstRecord refers to records[0]. Lower indexes refer to entries of the request, such as its
 // digest, and are not checked here.
-func checkIndexes(heartbeats []gossip.IndexedBeat, firstRecord int, records []*view.Contact) error {
+func checkIndexes(heartbeats []gossip.IndexedHeartbeat, firstRecord int, records []*view.MemberRecord) error {
 	for _, b := range heartbeats {
-		if b.Index >= firstRecord && b.Contact != lowSequence(records[b.Index-firstRecord]) {
+		if b.Index >= firstRecord && b.RecordSequence != lowSequence(records[b.Index-firstRecord]) {
 			return fmt.Errorf("heartbeat at index %d does not match its member record", b.Index)
 		}
 	}
@@ -89,15 +89,15 @@ func checkIndexes(heartbeats []gossip.IndexedBeat, firstRecord int, records []*v
 }
 
 // lowSequence returns the low 16 bits of a member record's sequence, which a heartbeat carries.
-func lowSequence(c *view.Contact) uint16 { return uint16(c.Sequence) } //nolint:gosec // truncation is intended
+func lowSequence(c *view.MemberRecord) uint16 { return uint16(c.Sequence) } //nolint:gosec // truncation is intended
 
 // heartbeatBytes encodes heartbeats in the format that parseHeartbeats reads.
-func heartbeatBytes(heartbeats []gossip.IndexedBeat) []byte {
+func heartbeatBytes(heartbeats []gossip.IndexedHeartbeat) []byte {
 	b := make([]byte, 0, len(heartbeats)*heartbeatSize)
 	for _, heartbeat := range heartbeats {
-		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Index)) //nolint:gosec // below MaxDigest and MaxContacts
-		b = binary.BigEndian.AppendUint16(b, heartbeat.Contact)
-		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Sequence)) //nolint:gosec // at most LadderLength
+		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Index)) //nolint:gosec // below MaxDigest and MaxMemberRecords
+		b = binary.BigEndian.AppendUint16(b, heartbeat.RecordSequence)
+		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Sequence)) //nolint:gosec // at most HashChainLength
 		b = binary.BigEndian.AppendUint16(b, ageUnits(heartbeat.Age))
 		b = append(b, heartbeat.Link[:]...)
 	}
@@ -118,7 +118,7 @@ func ageUnits(age time.Duration) uint16 {
 }
 
 // parseOwnHeartbeat parses the optional heartbeat of a message's sender. Sequence is 0 for none.
-func parseOwnHeartbeat(b []byte) (gossip.IndexedBeat, error) {
+func parseOwnHeartbeat(b []byte) (gossip.IndexedHeartbeat, error) {
 	// Only index 0 is valid, so there is at most one heartbeat. cmp.Or returns it, or the zero
 	// value.
 	heartbeats, err := parseHeartbeats(b, 1)
@@ -126,20 +126,20 @@ func parseOwnHeartbeat(b []byte) (gossip.IndexedBeat, error) {
 }
 
 // checkOwnHeartbeat returns an error if there is a heartbeat and it does not match c.
-func checkOwnHeartbeat(heartbeat gossip.IndexedBeat, c *view.Contact) error {
+func checkOwnHeartbeat(heartbeat gossip.IndexedHeartbeat, c *view.MemberRecord) error {
 	if heartbeat.Sequence == 0 {
 		return nil
 	}
-	return checkIndexes([]gossip.IndexedBeat{heartbeat}, 0, []*view.Contact{c})
+	return checkIndexes([]gossip.IndexedHeartbeat{heartbeat}, 0, []*view.MemberRecord{c})
 }
 
 // ownHeartbeatBytes encodes the optional heartbeat of a message's sender. It returns nil if Sequence
 // is 0, which means that there is none.
-func ownHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
+func ownHeartbeatBytes(heartbeat gossip.IndexedHeartbeat) []byte {
 	if heartbeat.Sequence == 0 {
 		return nil
 	}
-	return heartbeatBytes([]gossip.IndexedBeat{heartbeat})
+	return heartbeatBytes([]gossip.IndexedHeartbeat{heartbeat})
 }
 
 // parseDigest decodes a digest of up to gossip.MaxDigest entries. The format is described above
@@ -161,9 +161,9 @@ func parseDigest(b []byte) ([]view.Version, error) {
 		}
 		sequence += uint32(delta) //nolint:gosec // modulo 2^32, as in digestBytes
 		digest = append(digest, view.Version{
-			Hash:    binary.BigEndian.Uint32(b),
-			Beat:    uint32(binary.BigEndian.Uint16(b[4:])),
-			Contact: sequence,
+			Hash:           binary.BigEndian.Uint32(b),
+			Heartbeat:      uint32(binary.BigEndian.Uint16(b[4:])),
+			RecordSequence: sequence,
 		})
 		b = b[minDigestEntry-1+deltaSize:]
 	}
@@ -176,9 +176,9 @@ func digestBytes(digest []view.Version) []byte {
 	var sequence uint32
 	for _, v := range digest {
 		b = binary.BigEndian.AppendUint32(b, v.Hash)
-		b = binary.BigEndian.AppendUint16(b, uint16(v.Beat))         //nolint:gosec // at most LadderLength
-		b = binary.AppendVarint(b, int64(int32(v.Contact-sequence))) //nolint:gosec // modulo 2^32
-		sequence = v.Contact
+		b = binary.BigEndian.AppendUint16(b, uint16(v.Heartbeat))           //nolint:gosec // at most HashChainLength
+		b = binary.AppendVarint(b, int64(int32(v.RecordSequence-sequence))) //nolint:gosec // modulo 2^32
+		sequence = v.RecordSequence
 	}
 	return b
 }
@@ -187,9 +187,9 @@ func digestBytes(digest []view.Version) []byte {
 func digestSize(digest []view.Version) (n int) {
 	var sequence uint32
 	for _, v := range digest {
-		delta := int32(v.Contact - sequence) //nolint:gosec // modulo 2^32
+		delta := int32(v.RecordSequence - sequence) //nolint:gosec // modulo 2^32
 		n += minDigestEntry - 1 + protowire.SizeVarint(protowire.EncodeZigZag(int64(delta)))
-		sequence = v.Contact
+		sequence = v.RecordSequence
 	}
 	return n
 }

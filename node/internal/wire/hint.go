@@ -39,8 +39,8 @@ func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 		switch {
 		case kind != hintSilent && kind != hintStalled:
 			return nil, fmt.Errorf("unknown hint type %d, expected %d or %d", kind, hintSilent, hintStalled)
-		case h.Sequence > view.LadderLength:
-			return nil, fmt.Errorf("hint sequence %d is out of range (0 to %d)", h.Sequence, view.LadderLength)
+		case h.Sequence > view.HashChainLength:
+			return nil, fmt.Errorf("hint sequence %d is out of range (0 to %d)", h.Sequence, view.HashChainLength)
 		}
 		hints = append(hints, h)
 	}
@@ -60,7 +60,7 @@ func hintBytes(hints []gossip.Hint) []byte {
 		}
 		b = append(b, h.ID[:]...)
 		b = binary.BigEndian.AppendUint64(b, h.Incarnation)
-		b = binary.BigEndian.AppendUint16(b, uint16(h.Sequence)) //nolint:gosec // at most LadderLength
+		b = binary.BigEndian.AppendUint16(b, uint16(h.Sequence)) //nolint:gosec // at most HashChainLength
 		b = append(b, kind)
 	}
 	return b
@@ -89,7 +89,7 @@ func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hintsSent 
 	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
 		return m, err
 	}
-	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hintsSent, pb.GetContacts(), gossip.MaxContacts)
+	m.Heartbeats, m.MemberRecords, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hintsSent, pb.GetContacts(), gossip.MaxMemberRecords)
 	if err != nil {
 		return m, err
 	}
@@ -97,14 +97,14 @@ func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hintsSent 
 	return m, err
 }
 
-// probeRequest validates a probe. Its Contact field holds the low 16 bits of a member record's
+// probeRequest validates a probe. Its MemberRecord field holds the low 16 bits of a member record's
 // sequence.
 func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) {
 	if pb.GetContact() > math.MaxUint16 {
 		return m, fmt.Errorf("member record sequence %d does not fit in 16 bits", pb.GetContact())
 	}
-	m.Contact = uint16(pb.GetContact()) //nolint:gosec // checked above
-	m.Beat, err = parseOwnHeartbeat(pb.GetBeat())
+	m.RecordSequence = uint16(pb.GetContact()) //nolint:gosec // checked above
+	m.Heartbeat, err = parseOwnHeartbeat(pb.GetBeat())
 	return m, err
 }
 
@@ -112,19 +112,19 @@ func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) 
 // optional, but must match if both are present.
 func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossip.ProbeResponse, err error) {
 	m.Suspected = pb.GetSuspected()
-	if m.Beat, err = parseOwnHeartbeat(pb.GetBeat()); err != nil || pb.GetContact() == nil {
+	if m.Heartbeat, err = parseOwnHeartbeat(pb.GetBeat()); err != nil || pb.GetContact() == nil {
 		return m, err
 	}
-	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
+	if m.MemberRecord, err = g.MemberRecord(now, pb.GetContact()); err != nil {
 		return m, err
 	}
-	return m, checkOwnHeartbeat(m.Beat, m.Contact)
+	return m, checkOwnHeartbeat(m.Heartbeat, m.MemberRecord)
 }
 
 func probeResponseBytes(m gossip.ProbeResponse) *gossippb.ProbeResponse {
-	pb := &gossippb.ProbeResponse{Beat: ownHeartbeatBytes(m.Beat), Suspected: m.Suspected}
-	if m.Contact != nil {
-		pb.Contact = Envelope(m.Contact.Sealed)
+	pb := &gossippb.ProbeResponse{Beat: ownHeartbeatBytes(m.Heartbeat), Suspected: m.Suspected}
+	if m.MemberRecord != nil {
+		pb.Contact = Envelope(m.MemberRecord.Envelope)
 	}
 	return pb
 }

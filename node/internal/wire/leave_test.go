@@ -56,7 +56,7 @@ func TestLeaveProofInAMemberRecord(t *testing.T) {
 	small := nw.serverRecord
 	small.LeaveProof = proof
 	signed := nw.sign(nw.server, small)
-	if got := testutil.Must(nw.gate.Contact(now, Envelope(signed.Sealed))).LeaveProof; got != proof {
+	if got := testutil.Must(nw.gate.MemberRecord(now, Envelope(signed.Envelope))).LeaveProof; got != proof {
 		t.Errorf("got the proof %x, want %x", got, proof)
 	}
 
@@ -69,6 +69,6 @@ func TestLeaveProofInAMemberRecord(t *testing.T) {
 
 	pb := memberRecordPayload(nw.genesis.Network(), signed)
 	pb.LeaveProof = proof[:15]
-	_, err := nw.gate.Contact(now, nw.signPayload(nw.server, testutil.Must(proto.Marshal(pb))))
+	_, err := nw.gate.MemberRecord(now, nw.signPayload(nw.server, testutil.Must(proto.Marshal(pb))))
 	expectError(t, err, "read member record: leave proof is 15 bytes long, expected 16")
 }

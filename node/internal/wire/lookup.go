@@ -153,9 +153,9 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 
 // A Record is what one node knows about a member.
 type Record struct {
-	// Contact is the member record. Unless the lookup asked for signed records, it is unverified
+	// MemberRecord is the member record. Unless the lookup asked for signed records, it is unverified
 	// and has only the ID, name, mode, sequence, addresses, gRPC services, tags and release.
-	*view.Contact
+	*view.MemberRecord
 
 	State    view.State
 	Stalled  bool          // a dead member still responded
@@ -170,7 +170,7 @@ type Record struct {
 
 // LostRecord returns the answer to [Lookup.Lost] about a member.
 func LostRecord(id pki.ID, name string) Record {
-	return Record{Contact: &view.Contact{ID: id, Name: name, Mode: pki.Server}, State: view.Dead}
+	return Record{MemberRecord: &view.MemberRecord{ID: id, Name: name, Mode: pki.Server}, State: view.Dead}
 }
 
 // ExpectedRecord is like LostRecord for a member whose last tags are known. Its state is view.Left.
@@ -197,9 +197,9 @@ func EncodeRecord(r Record, signed bool) []byte {
 	}
 	pb.Diagnosis = encodeDiagnosis(r.Diagnosis)
 	if signed {
-		pb.Contact = Envelope(r.Sealed)
+		pb.Contact = Envelope(r.Envelope)
 	} else {
-		c := escapeOffers(*r.Contact)
+		c := escapeOffers(*r.MemberRecord)
 		pb.Summary = withOffers(&gossippb.Contact{
 			Mode: gossippb.Mode(c.Mode), Sequence: c.Sequence, Addresses: c.Addresses, Serves: c.Serves, Tags: c.Tags,
 			Release: c.Release,
@@ -211,7 +211,7 @@ func EncodeRecord(r Record, signed bool) []byte {
 
 // ParseRecord validates the body of an answer about the member with the given ID and name. If
 // verify is not nil, the answer must carry that member's signed record.
-func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) (*view.Contact, error)) (r Record, err error) {
+func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) (*view.MemberRecord, error)) (r Record, err error) {
 	defer reject(&r, &err, "read lookup result")
 	var pb gossippb.LookupRecord
 	if proto.Unmarshal(body, &pb) != nil {
@@ -234,9 +234,9 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 
 	var signed pki.Envelope
 	if verify == nil {
-		r.Contact, err = parseSummary(id, name, pb.GetSummary())
+		r.MemberRecord, err = parseSummary(id, name, pb.GetSummary())
 	} else if signed, err = ParseEnvelope(pb.GetContact()); err == nil {
-		r.Contact, err = verify(signed)
+		r.MemberRecord, err = verify(signed)
 	}
 	if err == nil && r.ID != id {
 		err = errors.New("the member record belongs to another node")
@@ -246,12 +246,12 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 
 // parseSummary validates the unsigned summary of a member record in a lookup's answer. The summary
 // contains neither the ID nor the name, so the caller supplies them.
-func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, error) {
+func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.MemberRecord, error) {
 	mode, err := parseMode(pb.GetMode())
 	if err != nil {
 		return nil, err
 	}
-	c := &view.Contact{
+	c := &view.MemberRecord{
 		ID: id, Name: name, Mode: mode, Sequence: pb.GetSequence(),
 		Addresses: pb.GetAddresses(), Serves: pb.GetServes(), Tags: pb.GetTags(), Release: validRelease(pb.GetRelease()),
 	}

@@ -20,8 +20,8 @@ import (
 )
 
 // verify reads an envelope as a member record through the network's gate.
-func (nw *testNetwork) verify(e pki.Envelope) (*view.Contact, error) {
-	return nw.gate.Contact(now, Envelope(e))
+func (nw *testNetwork) verify(e pki.Envelope) (*view.MemberRecord, error) {
+	return nw.gate.MemberRecord(now, Envelope(e))
 }
 
 // A valid lookup survives a round trip. Even with MaxKnown records or MaxSubjects subjects, it fits into a
@@ -34,7 +34,7 @@ func TestLookupRoundTrip(t *testing.T) {
 		{Service: "pkg.Search", Tags: []string{"a=b"}},
 		{Admissions: true, Subjects: make([]uint64, MaxSubjects)},
 		{Admissions: true, RivalsOf: make([]pki.ID, MaxRivalsOf)},
-		{Admissions: true, Sender: testutil.Must(testutil.Identity("oak").Seal(pki.DomainContact, pki.NetworkID{}, []byte("record")))},
+		{Admissions: true, Sender: testutil.Must(testutil.Identity("oak").Sign(pki.DomainMemberRecord, pki.NetworkID{}, []byte("record")))},
 	} {
 		payload := testutil.Must(EncodeLookup(l))
 		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.MaxQuestion {
@@ -59,7 +59,7 @@ func TestLookupRoundTrip(t *testing.T) {
 // this, because any member that relays a lookup could forge its result.
 func TestLookupRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
-	oak := Record{Contact: nw.signedServerRecord(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
+	oak := Record{MemberRecord: nw.signedServerRecord(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
 	// A valid answer is read in both forms: as a signed record, and as an unsigned summary.
 	for _, signed := range []bool{true, false} {
 		verify := nw.verify
@@ -73,16 +73,16 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 	}
 
 	// A caller that asks for a signed record rejects all of these.
-	forged := *oak.Contact
-	forged.Sealed.Seal = make([]byte, pki.SealSize)
+	forged := *oak.MemberRecord
+	forged.Envelope.Signature = make([]byte, pki.SignatureSize)
 	for what, c := range map[string]struct {
 		id   pki.ID
 		body []byte
 	}{
 		"another member's": {pki.ID{7}, EncodeRecord(oak, true)},
 		"unsigned":         {oak.ID, EncodeRecord(oak, false)},
-		"forged":           {oak.ID, EncodeRecord(Record{Contact: &forged, State: view.Alive}, true)},
-		"unknown state":    {oak.ID, EncodeRecord(Record{Contact: oak.Contact, State: 9}, true)},
+		"forged":           {oak.ID, EncodeRecord(Record{MemberRecord: &forged, State: view.Alive}, true)},
+		"unknown state":    {oak.ID, EncodeRecord(Record{MemberRecord: oak.MemberRecord, State: 9}, true)},
 	} {
 		if _, err := ParseRecord(c.id, "oak", c.body, nw.verify); err == nil {
 			t.Errorf("accepted a record that is %s", what)
@@ -97,21 +97,21 @@ func TestRevocationsAreVerified(t *testing.T) {
 	pushRevocations := func(at time.Time, list ...*gossippb.Envelope) (int, error) {
 		m, err := nw.gate.Request(at, &gossippb.PushRequest{Revocations: list})
 		push, _ := m.(gossip.PushRequest)
-		return len(push.Revocations), err
+		return len(push.CertRevocations), err
 	}
-	good := Envelope(nw.signedServerRecord().Sealed) // has a MinEpoch, and expires in 72 hours
+	good := Envelope(nw.signedServerRecord().Envelope) // has a MinEpoch, and expires in 72 hours
 	if n, err := pushRevocations(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
 		t.Errorf("expired record: got %d revocations, %v; want 1", n, err)
 	}
-	// By this earlier clock, the record expires more than MaxContactLife from now.
-	if n, err := pushRevocations(now.Add(-MaxContactLife), good); n != 0 || err != nil {
+	// By this earlier clock, the record expires more than MaxMemberRecordLife from now.
+	if n, err := pushRevocations(now.Add(-MaxMemberRecordLife), good); n != 0 || err != nil {
 		t.Errorf("record from the far future: got %d revocations, %v; want 0 and no error", n, err)
 	}
-	forged := Envelope(nw.signedServerRecord().Sealed)
-	forged.Seal = make([]byte, pki.SealSize)
+	forged := Envelope(nw.signedServerRecord().Envelope)
+	forged.Seal = make([]byte, pki.SignatureSize)
 	for what, list := range map[string][]*gossippb.Envelope{
 		"forged":          {forged},
-		"of a non-member": {Envelope(nw.sign(nw.joiner, nw.joinerRecord).Sealed)},
+		"of a non-member": {Envelope(nw.sign(nw.joiner, nw.joinerRecord).Envelope)},
 		"without effect":  {nw.editedServerRecord(func(c *gossippb.Contact) { c.MinEpoch = 0 })},
 		"too many":        slices.Repeat([]*gossippb.Envelope{good}, 65),
 	} {
@@ -126,14 +126,14 @@ func TestRevocationsAreVerified(t *testing.T) {
 func FuzzLookup(f *testing.F) {
 	nw := newNetwork()
 	f.Add(testutil.Must(EncodeLookup(Lookup{Peer: "oak", Tags: []string{"a=b"}, Known: []Version{{1, 2}}})))
-	f.Add(EncodeRecord(Record{Contact: nw.signedServerRecord(), State: view.Alive}, false))
+	f.Add(EncodeRecord(Record{MemberRecord: nw.signedServerRecord(), State: view.Alive}, false))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if l, err := ParseLookup(b); err == nil {
 			if again, err := ParseLookup(testutil.Must(EncodeLookup(l))); err != nil || again.Peer != l.Peer || len(again.Known) != len(l.Known) {
 				t.Errorf("%+v does not survive a round trip: %v", l, err)
 			}
 		}
-		if r, err := ParseRecord(pki.ID{1}, "oak", b, nil); err == nil && (checkDescription(escapeOffers(*r.Contact)) != nil || r.Age < 0) {
+		if r, err := ParseRecord(pki.ID{1}, "oak", b, nil); err == nil && (checkDescription(escapeOffers(*r.MemberRecord)) != nil || r.Age < 0) {
 			t.Errorf("accepted %+v", r)
 		}
 	})
@@ -143,7 +143,7 @@ func FuzzLookup(f *testing.F) {
 func TestAdmissionRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
 	oak := nw.signedServerRecord()
-	signed := records.Admission{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
+	signed := records.Admission{Chain: oak.Chain, Name: oak.Name, Signed: oak.Envelope, Seen: 7, Witnessed: true}
 	// A record with a signed name and one with only a chain both survive a round trip.
 	for _, want := range []records.Admission{signed, {Chain: oak.Chain, Running: true}} {
 		sent := Admission{Admission: want, Since: 3, RemovalsHash: 5}
@@ -165,7 +165,7 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 	// An outsider signs a member record that has its own key and name, but oak's chain.
 	outsider := seededIdentity(77)
 	var pb gossippb.Contact
-	testutil.NoError(t, proto.Unmarshal(oak.Sealed.Payload, &pb))
+	testutil.NoError(t, proto.Unmarshal(oak.Envelope.Payload, &pb))
 	pb.Key, pb.Name = keyBytes(outsider.Key()), "laptop"
 	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(outsider, testutil.Must(proto.Marshal(&pb)))))
 	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Admission: signed}), records.Admission{}); err == nil {

@@ -13,24 +13,24 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// MaxContactLife limits how far in the future a member record may expire. Records last for three
+// MaxMemberRecordLife limits how far in the future a member record may expire. Records last for three
 // certificate lifetimes.
-const MaxContactLife = 90 * 24 * time.Hour
+const MaxMemberRecordLife = 90 * 24 * time.Hour
 
-// Contact verifies a member's record.
-func (g *Gate) Contact(now time.Time, pb *gossippb.Envelope) (*view.Contact, error) {
+// MemberRecord verifies a member's record.
+func (g *Gate) MemberRecord(now time.Time, pb *gossippb.Envelope) (*view.MemberRecord, error) {
 	return g.memberRecord(now, pb, checkMember)
 }
 
-// JoinerContact verifies the member record of a joining node, which has the requested mode and no
+// JoinerMemberRecord verifies the member record of a joining node, which has the requested mode and no
 // chain.
-func (g *Gate) JoinerContact(now time.Time, pb *gossippb.Envelope) (*view.Contact, error) {
+func (g *Gate) JoinerMemberRecord(now time.Time, pb *gossippb.Envelope) (*view.MemberRecord, error) {
 	return g.memberRecord(now, pb, checkJoiner)
 }
 
 // checkMember returns an error unless the record's admission chain admits the record's key in the
 // record's mode.
-func checkMember(c *view.Contact) error {
+func checkMember(c *view.MemberRecord) error {
 	switch {
 	case c.Chain.IsZero():
 		return errors.New("missing admission chain")
@@ -43,7 +43,7 @@ func checkMember(c *view.Contact) error {
 }
 
 // checkJoiner returns an error if the record of a joining node has an admission chain.
-func checkJoiner(c *view.Contact) error {
+func checkJoiner(c *view.MemberRecord) error {
 	if !c.Chain.IsZero() {
 		return errors.New("a joining node must not already have an admission chain")
 	}
@@ -52,19 +52,19 @@ func checkJoiner(c *view.Contact) error {
 
 // memberRecord verifies and parses a member record, or takes it from the cache. In both cases, it
 // then applies check and the expiry checks.
-func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*view.Contact) error) (*view.Contact, error) {
+func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*view.MemberRecord) error) (*view.MemberRecord, error) {
 	e, err := ParseEnvelope(pb)
 	if err != nil {
 		return nil, fmt.Errorf("read member record: %w", err)
 	}
 
-	newest, _ := g.contacts.get(e.Key) // nil if no record of this node is cached
+	newest, _ := g.verifiedRecords.get(e.Key) // nil if no record of this node is cached
 	c := newest
-	cached := newest != nil && sameEnvelope(newest.Sealed, e)
+	cached := newest != nil && sameEnvelope(newest.Envelope, e)
 	if cached {
 		g.counts.known.Add(1)
 	} else {
-		g.counts.contacts.Add(1)
+		g.counts.verifiedRecords.Add(1)
 		if c, err = g.open(e); err != nil {
 			return nil, fmt.Errorf("read member record: %w", err)
 		}
@@ -79,15 +79,15 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 
 	// A replayed older record must not displace the newest one from the cache.
 	if newest == nil || c.Sequence > newest.Sequence {
-		g.contacts.put(e.Key, c)
+		g.verifiedRecords.put(e.Key, c)
 	}
 	return c, nil
 }
 
 // open verifies the signature and the admission chain, if any, of a member record and parses it. It
 // checks nothing that depends on the clock, and not whether the chain admits the record's key.
-func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
-	if err := e.Verify(pki.DomainContact, g.network); err != nil {
+func (g *Gate) open(e pki.Envelope) (*view.MemberRecord, error) {
+	if err := e.Verify(pki.DomainMemberRecord, g.network); err != nil {
 		return nil, err
 	}
 
@@ -114,13 +114,13 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 
 	c.Key = e.Key
 	c.ID = e.Key.ID()
-	c.Sealed = e
+	c.Envelope = e
 	return c, nil
 }
 
 // parseMemberRecord parses and validates the fields of a member record, except for its network, key
 // and admission chain.
-func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
+func parseMemberRecord(pb *gossippb.Contact) (*view.MemberRecord, error) {
 	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !supports(low, high) {
 		return nil, fmt.Errorf("the peer supports protocol versions %d to %d, but this node uses version %d",
 			low, high, ProtocolVersion)
@@ -133,7 +133,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 		return nil, fmt.Errorf("hash chain anchor is %d bytes long, expected %d", len(pb.GetAnchor()), len(view.Link{}))
 	}
 
-	c := &view.Contact{
+	c := &view.MemberRecord{
 		Name:        pb.GetName(),
 		Mode:        m,
 		Sequence:    pb.GetSequence(),
@@ -144,7 +144,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 		Anchor:      view.Link(pb.GetAnchor()),
 		Period:      time.Duration(pb.GetPeriodMs()) * time.Millisecond,
 		Addresses:   pb.GetAddresses(),
-		Services:    pb.GetServices(),
+		Seeds:       pb.GetServices(),
 		Serves:      pb.GetServes(),
 		Left:        pb.GetLeft(),
 		Tags:        pb.GetTags(),
@@ -165,7 +165,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	// A record outlives its certificate. A later certificate expiry means that the owner's clock was
 	// changed, and is ignored.
 	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter {
-		c.LeafEnds = ends
+		c.CertificateEnds = ends
 	}
 
 	if err := checkFields(c); err != nil {
@@ -179,7 +179,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 func supports(low, high uint32) bool { return low <= ProtocolVersion && ProtocolVersion <= high }
 
 // checkFields validates the fields of this node's or a peer's member record.
-func checkFields(c *view.Contact) error {
+func checkFields(c *view.MemberRecord) error {
 	switch {
 	case !c.Mode.Valid():
 		return fmt.Errorf("unknown %s", c.Mode)
@@ -197,7 +197,7 @@ func checkFields(c *view.Contact) error {
 
 // checkDescription validates the name, addresses, seed addresses, relays, tags and services of a
 // member record.
-func checkDescription(c *view.Contact) error {
+func checkDescription(c *view.MemberRecord) error {
 	if err := pki.CheckName(c.Name); err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func checkDescription(c *view.Contact) error {
 	if err := checkAddresses("addresses", c.Addresses, view.MaxAddresses); err != nil {
 		return err
 	}
-	if err := checkAddresses("seed addresses", c.Services, view.MaxServices); err != nil {
+	if err := checkAddresses("seed addresses", c.Seeds, view.MaxSeeds); err != nil {
 		return err
 	}
 	if err := checkRelays(c); err != nil {
@@ -243,14 +243,14 @@ type untimely string
 func (u untimely) Error() string { return string(u) }
 
 // checkLife returns an untimely error if a member record that is valid until notAfter, in Unix
-// seconds, expired more than pki.Tolerance ago or expires more than MaxContactLife from now.
+// seconds, expired more than pki.Tolerance ago or expires more than MaxMemberRecordLife from now.
 func checkLife(now time.Time, notAfter int64) error {
 	switch nowUnix := now.Unix(); {
 	case now.Add(-pki.Tolerance).Unix() > notAfter:
 		return untimely(fmt.Sprintf("the record expired %s ago", pki.Span(nowUnix-max(notAfter, 0))))
-	case now.Add(MaxContactLife).Unix() < notAfter:
+	case now.Add(MaxMemberRecordLife).Unix() < notAfter:
 		return untimely(fmt.Sprintf("the record expires more than %d days from now; check the clocks on both nodes",
-			MaxContactLife/(24*time.Hour)))
+			MaxMemberRecordLife/(24*time.Hour)))
 	}
 	return nil
 }

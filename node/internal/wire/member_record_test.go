@@ -27,7 +27,7 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 	atLimits.Period = view.MaxPeriod
 	atLimits.MinEpoch = atLimits.Epoch
 	atLimits.Addresses = nil
-	atLimits.Services = nil
+	atLimits.Seeds = nil
 	atLimits.Serves = nil
 	routed := nw.serverRecord
 	routed.Offers = []view.Offer{
@@ -38,7 +38,7 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 	relayed := nw.serverRecord
 	relayed.Relays = []view.Relay{{Address: "a:1"}, {Address: "b:1", Throttled: true}}
 	relayed.OffersRelay = true
-	for name, c := range map[string]*view.Contact{
+	for name, c := range map[string]*view.MemberRecord{
 		"relayed": nw.sign(nw.server, relayed),
 		"routed":  nw.sign(nw.server, routed),
 		"server":  nw.signedServerRecord(),
@@ -47,7 +47,7 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 		"edge":    nw.sign(nw.server, atLimits),
 		"largest": nw.largestRecord(100),
 	} {
-		got, err := nw.gate.Contact(now, Envelope(c.Sealed))
+		got, err := nw.gate.MemberRecord(now, Envelope(c.Envelope))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -56,7 +56,7 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 		}
 	}
 	c := nw.sign(nw.joiner, nw.joinerRecord)
-	got, err := nw.gate.JoinerContact(now, Envelope(c.Sealed))
+	got, err := nw.gate.JoinerMemberRecord(now, Envelope(c.Envelope))
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("JoinerContact = %+v, %v; want %+v", got, err, c)
 	}
@@ -65,10 +65,10 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 // A member record with a field from a later version is accepted, and its payload keeps that field for forwarding.
 func TestMemberRecordIgnoresUnknownFields(t *testing.T) {
 	nw := newNetwork()
-	payload := slices.Concat(nw.signedServerRecord().Sealed.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
-	c, err := nw.gate.Contact(now, nw.signPayload(nw.server, payload))
-	if err != nil || c.Name != "oak" || len(c.Sealed.Payload) != len(payload) {
-		t.Errorf("Contact = %+v, %v; want oak's record with its payload intact", c, err)
+	payload := slices.Concat(nw.signedServerRecord().Envelope.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
+	c, err := nw.gate.MemberRecord(now, nw.signPayload(nw.server, payload))
+	if err != nil || c.Name != "oak" || len(c.Envelope.Payload) != len(payload) {
+		t.Errorf("MemberRecord = %+v, %v; want oak's record with its payload intact", c, err)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestMemberRecordIgnoresUnknownFields(t *testing.T) {
 func TestMemberRecordAcceptsWiderProtocolRange(t *testing.T) {
 	nw := newNetwork()
 	pb := nw.editedServerRecord(func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 9 })
-	if _, err := nw.gate.Contact(now, pb); err != nil {
+	if _, err := nw.gate.MemberRecord(now, pb); err != nil {
 		t.Error(err)
 	}
 }
@@ -140,7 +140,7 @@ func TestMemberRecordRefusals(t *testing.T) {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
 			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + nw.genesis.Network().String(),
 		},
-		// One second beyond pki.Tolerance, or beyond MaxContactLife.
+		// One second beyond pki.Tolerance, or beyond MaxMemberRecordLife.
 		"expired":              {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
 		"long ago expired":     {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
 		"expiry too far ahead": {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
@@ -148,7 +148,7 @@ func TestMemberRecordRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // the second read checks that a refused record is not cached as valid
-				got, err := nw.gate.Contact(now, nw.editedServerRecord(c.change))
+				got, err := nw.gate.MemberRecord(now, nw.editedServerRecord(c.change))
 				expectError(t, err, c.want)
 				if got != nil {
 					t.Errorf("got %+v along with the error, want the zero value", got)
@@ -172,7 +172,7 @@ func newOtherNetwork() *testNetwork {
 // domain, or whose payload is not valid protobuf.
 func TestEnvelopeRefusals(t *testing.T) {
 	nw := newNetwork()
-	good := nw.signedServerRecord().Sealed
+	good := nw.signedServerRecord().Envelope
 	other := newOtherNetwork()
 	for name, c := range map[string]struct {
 		pb   *gossippb.Envelope
@@ -180,17 +180,17 @@ func TestEnvelopeRefusals(t *testing.T) {
 	}{
 		"none":            {nil, "read member record: missing envelope"},
 		"empty":           {&gossippb.Envelope{}, "read member record: envelope: public key is 0 bytes long, expected 32"},
-		"payload":         {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
-		"short signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
-		"wrong signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read member record: invalid signature"},
-		"other's key":     {&gossippb.Envelope{Key: keyBytes(nw.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: invalid signature"},
-		"other network":   {Envelope(other.signedServerRecord().Sealed), "read member record: invalid signature"},
-		"other domain":    {Envelope(testutil.Must(nw.server.Seal(pki.DomainNomination, nw.genesis.Network(), good.Payload))), "read member record: invalid signature"},
+		"payload":         {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Signature}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		"short signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Signature[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
+		"wrong signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Signature[:63:63], good.Signature[63]^1)}, "read member record: invalid signature"},
+		"other's key":     {&gossippb.Envelope{Key: keyBytes(nw.client.Key()), Payload: good.Payload, Seal: good.Signature}, "read member record: invalid signature"},
+		"other network":   {Envelope(other.signedServerRecord().Envelope), "read member record: invalid signature"},
+		"other domain":    {Envelope(testutil.Must(nw.server.Sign(pki.DomainNomination, nw.genesis.Network(), good.Payload))), "read member record: invalid signature"},
 		"no protobuf":     {nw.signPayload(nw.server, []byte{0xff}), "read member record: malformed protobuf payload"},
 		"no UTF-8":        {nw.signPayload(nw.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := nw.gate.Contact(now, c.pb)
+			got, err := nw.gate.MemberRecord(now, c.pb)
 			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("got %+v along with the error, want the zero value", got)
@@ -204,44 +204,44 @@ func TestClientHasNoAddresses(t *testing.T) {
 	nw := newNetwork()
 	pb := memberRecordPayload(nw.genesis.Network(), nw.sign(nw.client, nw.clientRecord))
 	pb.Addresses = []string{"10.0.0.1:1"}
-	_, err := nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	_, err := nw.gate.MemberRecord(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
 	expectError(t, err, "read member record: a client-mode member cannot advertise addresses")
 	pb.Addresses, pb.Serves = nil, []string{"a.B"}
-	_, err = nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	_, err = nw.gate.MemberRecord(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
 	expectError(t, err, "read member record: a client-mode member cannot serve gRPC services")
 	pb.Serves, pb.Relays = nil, []string{"10.0.0.1:1"}
-	_, err = nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	_, err = nw.gate.MemberRecord(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
 	expectError(t, err, "read member record: a client-mode member cannot use or offer a relay")
 }
 
 // The gate caches verified records, but checks membership and expiry again on every read.
 func TestCachedRecordIsRecheckedForMembershipAndExpiry(t *testing.T) {
 	nw := newNetwork()
-	member, joiner := Envelope(nw.signedServerRecord().Sealed), Envelope(nw.sign(nw.joiner, nw.joinerRecord).Sealed)
+	member, joiner := Envelope(nw.signedServerRecord().Envelope), Envelope(nw.sign(nw.joiner, nw.joinerRecord).Envelope)
 	for range 2 { // the second round hits the cache
-		if _, err := nw.gate.Contact(now, member); err != nil {
+		if _, err := nw.gate.MemberRecord(now, member); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := nw.gate.JoinerContact(now, joiner); err != nil {
+		if _, err := nw.gate.JoinerMemberRecord(now, joiner); err != nil {
 			t.Fatal(err)
 		}
 		// Neither cached record is accepted in the role of the other.
-		_, err := nw.gate.JoinerContact(now, member)
+		_, err := nw.gate.JoinerMemberRecord(now, member)
 		expectError(t, err, "read member record of "+nw.server.ID().Short()+": a joining node must not already have an admission chain")
-		_, err = nw.gate.Contact(now, joiner)
+		_, err = nw.gate.MemberRecord(now, joiner)
 		expectError(t, err, "read member record of "+nw.joiner.ID().Short()+": missing admission chain")
 		// The record is valid for 72 hours.
-		_, err = nw.gate.Contact(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
+		_, err = nw.gate.MemberRecord(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
 		expectError(t, err, "read member record of "+nw.server.ID().Short()+": the record expired 5m1s ago")
 	}
 }
 
-// A record is accepted at both limits: expired by exactly the tolerance, and expiring in exactly MaxContactLife.
+// A record is accepted at both limits: expired by exactly the tolerance, and expiring in exactly MaxMemberRecordLife.
 func TestMemberRecordExpiryBoundaries(t *testing.T) {
 	nw := newNetwork()
 	// The record expires 72 hours after now.
-	for _, at := range []time.Time{now.Add(72*time.Hour + pki.Tolerance), now.Add(72*time.Hour - MaxContactLife)} {
-		c, err := nw.gate.Contact(at, Envelope(nw.signedServerRecord().Sealed))
+	for _, at := range []time.Time{now.Add(72*time.Hour + pki.Tolerance), now.Add(72*time.Hour - MaxMemberRecordLife)} {
+		c, err := nw.gate.MemberRecord(at, Envelope(nw.signedServerRecord().Envelope))
 		if err != nil {
 			t.Error(err)
 		} else if c.Expired(at) {
@@ -250,7 +250,7 @@ func TestMemberRecordExpiryBoundaries(t *testing.T) {
 	}
 }
 
-// SealContact refuses a record with an invalid field. For an oversized record, its error names the largest part.
+// SignMemberRecord refuses a record with an invalid field. For an oversized record, its error names the largest part.
 func TestSignMemberRecordRefusals(t *testing.T) {
 	nw := newNetwork()
 	// addLongAddresses appends n distinct addresses of 184 characters.
@@ -260,33 +260,33 @@ func TestSignMemberRecordRefusals(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		change func(*view.Contact)
+		change func(*view.MemberRecord)
 		want   string
 	}{
-		"name":   {func(c *view.Contact) { c.Name = "X" }, `sign member record: name "X": must contain only lowercase letters, digits, hyphens and dots`},
-		"mode":   {func(c *view.Contact) { c.Mode = 0 }, "sign member record: unknown mode(0)"},
-		"chain":  {func(c *view.Contact) { c.Chain = nw.clientChain }, "sign member record: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
-		"period": {func(c *view.Contact) { c.Period += time.Microsecond }, "sign member record: heartbeat interval 1.000001s is not a whole number of milliseconds"},
-		"addresses": {func(c *view.Contact) {
-			addLongAddresses(&c.Services, 17)
+		"name":   {func(c *view.MemberRecord) { c.Name = "X" }, `sign member record: name "X": must contain only lowercase letters, digits, hyphens and dots`},
+		"mode":   {func(c *view.MemberRecord) { c.Mode = 0 }, "sign member record: unknown mode(0)"},
+		"chain":  {func(c *view.MemberRecord) { c.Chain = nw.clientChain }, "sign member record: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
+		"period": {func(c *view.MemberRecord) { c.Period += time.Microsecond }, "sign member record: heartbeat interval 1.000001s is not a whole number of milliseconds"},
+		"addresses": {func(c *view.MemberRecord) {
+			addLongAddresses(&c.Seeds, 17)
 			c.Addresses = nil
 			addLongAddresses(&c.Addresses, 16)
 			c.Addresses[0] = strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":1"
-			c.Services = c.Services[:16]
+			c.Seeds = c.Seeds[:16]
 		}, "sign member record: record is too large (6232 bytes, maximum 6144): 16 advertised addresses use 3015 bytes"},
-		"serves": {func(c *view.Contact) {
+		"serves": {func(c *view.MemberRecord) {
 			c.Serves = nil
 			for i := range 60 {
 				c.Serves = append(c.Serves, fmt.Sprintf("%s%02d", strings.Repeat("a", 120), i))
 			}
 		}, "sign member record: record is too large (7884 bytes, maximum 6144): 60 gRPC service names use 7320 bytes"},
-		"services": {func(c *view.Contact) { addLongAddresses(&c.Services, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
+		"services": {func(c *view.MemberRecord) { addLongAddresses(&c.Seeds, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			contact := nw.serverRecord
-			contact.Services = append([]string(nil), contact.Services...)
-			c.change(&contact)
-			got, err := SealContact(nw.server, nw.genesis.Network(), contact)
+			record := nw.serverRecord
+			record.Seeds = append([]string(nil), record.Seeds...)
+			c.change(&record)
+			got, err := SignMemberRecord(nw.server, nw.genesis.Network(), record)
 			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("got %+v along with the error, want the zero value", got)
@@ -318,8 +318,8 @@ func TestCacheIsBounded(t *testing.T) {
 // Reading the same member record twice returns the same pointer, which shows that the second read used the cache.
 func TestCachedMemberRecordIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
-	first := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed)))
-	if again := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed))); again != first {
+	first := testutil.Must(nw.gate.MemberRecord(now, Envelope(nw.signedServerRecord().Envelope)))
+	if again := testutil.Must(nw.gate.MemberRecord(now, Envelope(nw.signedServerRecord().Envelope))); again != first {
 		t.Error("reading the same bytes again returned a new record, want the cached one")
 	}
 }
@@ -327,17 +327,17 @@ func TestCachedMemberRecordIsNotVerifiedAgain(t *testing.T) {
 // A node signs a new record at every restart, and can sign more at any rate. The cache keeps only its newest one.
 func TestNewerMemberRecordReplacesOlderInCache(t *testing.T) {
 	nw := newNetwork()
-	old := Envelope(nw.signedServerRecord().Sealed)
-	testutil.Must(nw.gate.Contact(now, old))
-	var newest *view.Contact
+	old := Envelope(nw.signedServerRecord().Envelope)
+	testutil.Must(nw.gate.MemberRecord(now, old))
+	var newest *view.MemberRecord
 	for range 3 {
 		nw.serverRecord.Sequence++
-		newest = testutil.Must(nw.gate.Contact(now, Envelope(nw.sign(nw.server, nw.serverRecord).Sealed)))
+		newest = testutil.Must(nw.gate.MemberRecord(now, Envelope(nw.sign(nw.server, nw.serverRecord).Envelope)))
 	}
-	testutil.Must(nw.gate.Contact(now, old)) // from a member that has not seen the newer records
-	if got, _ := nw.gate.contacts.get(newest.Key); got != newest || len(nw.gate.contacts.values) != 1 || len(nw.gate.chains.values) != 1 {
+	testutil.Must(nw.gate.MemberRecord(now, old)) // from a member that has not seen the newer records
+	if got, _ := nw.gate.verifiedRecords.get(newest.Key); got != newest || len(nw.gate.verifiedRecords.values) != 1 || len(nw.gate.chains.values) != 1 {
 		t.Errorf("got %d cached records, %d cached chains, newest cached = %v; want 1, 1, true",
-			len(nw.gate.contacts.values), len(nw.gate.chains.values), got == newest)
+			len(nw.gate.verifiedRecords.values), len(nw.gate.chains.values), got == newest)
 	}
 }
 
@@ -350,29 +350,29 @@ func TestCachedChainIsNotVerifiedAgain(t *testing.T) {
 	}
 }
 
-func BenchmarkContact(b *testing.B) {
+func BenchmarkMemberRecord(b *testing.B) {
 	nw := newNetwork()
 	chain, owner := nw.chainOfDepth(8, 30)
 	c := nw.serverRecord
 	c.Chain = chain
-	pb := Envelope(nw.sign(owner, c).Sealed)
+	pb := Envelope(nw.sign(owner, c).Envelope)
 	b.Run("new/depth=8", func(b *testing.B) {
 		for b.Loop() {
-			testutil.Must(NewGate(nw.genesis).Contact(now, pb))
+			testutil.Must(NewGate(nw.genesis).MemberRecord(now, pb))
 		}
 	})
 	b.Run("known chain", func(b *testing.B) {
 		gate := NewGate(nw.genesis)
-		testutil.Must(gate.Contact(now, pb))
+		testutil.Must(gate.MemberRecord(now, pb))
 		for b.Loop() {
-			gate.contacts.values = nil
-			gate.contacts.next = 0
-			testutil.Must(gate.Contact(now, pb))
+			gate.verifiedRecords.values = nil
+			gate.verifiedRecords.next = 0
+			testutil.Must(gate.MemberRecord(now, pb))
 		}
 	})
 	b.Run("known", func(b *testing.B) {
 		for b.Loop() {
-			testutil.Must(nw.gate.Contact(now, pb))
+			testutil.Must(nw.gate.MemberRecord(now, pb))
 		}
 	})
 }

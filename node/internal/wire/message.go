@@ -111,7 +111,7 @@ func (g *Gate) joinRequest(now time.Time, pb *gossippb.JoinRequest) (m gossip.Jo
 	m.Active, m.Urgent = pb.GetActive(), pb.GetUrgent()
 	m.Sample = pb.GetSample()
 	m.Parted = pb.GetParted()
-	m.Contact, m.Beat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
+	m.MemberRecord, m.Heartbeat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
 	return m, err
 }
 
@@ -120,21 +120,21 @@ func (g *Gate) joinResponse(now time.Time, pb *gossippb.JoinResponse) (m gossip.
 	if err := ParseObserved(m.Observed); err != nil {
 		return m, err
 	}
-	if m.Contacts, err = g.introduced(now, pb.GetContacts()); err != nil {
+	if m.MemberRecords, err = g.introduced(now, pb.GetContacts()); err != nil {
 		return m, err
 	}
-	m.Contact, m.Beat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
+	m.MemberRecord, m.Heartbeat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
 	return m, err
 }
 
 // sender verifies the member record of a message's sender, and parses its optional heartbeat.
-func (g *Gate) sender(now time.Time, record *gossippb.Envelope, heartbeat []byte) (*view.Contact, view.Beat, error) {
-	c, err := g.Contact(now, record)
+func (g *Gate) sender(now time.Time, record *gossippb.Envelope, heartbeat []byte) (*view.MemberRecord, view.Heartbeat, error) {
+	c, err := g.MemberRecord(now, record)
 	if err != nil {
-		return nil, view.Beat{}, err
+		return nil, view.Heartbeat{}, err
 	}
 	b, err := parseOwnHeartbeat(heartbeat)
-	return c, b.Beat, cmp.Or(err, checkOwnHeartbeat(b, c))
+	return c, b.Heartbeat, cmp.Or(err, checkOwnHeartbeat(b, c))
 }
 
 // ParseObserved validates a caller's address as a peer observed it. It must be empty, or a
@@ -154,9 +154,9 @@ func ParseObserved(s string) error {
 // invalid only by the local clock or by the limits of a standing token yields a nil entry instead of
 // an error. An honest peer can send both kinds, because of clock skew or because it runs an older
 // version, so they must not invalidate the rest of the message.
-func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, limit int) ([]*view.Contact, error) {
-	return parseAll(list, limit, "member records", func(pb *gossippb.Envelope) (*view.Contact, error) {
-		c, err := g.Contact(now, pb)
+func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, limit int) ([]*view.MemberRecord, error) {
+	return parseAll(list, limit, "member records", func(pb *gossippb.Envelope) (*view.MemberRecord, error) {
+		c, err := g.MemberRecord(now, pb)
 		if _, isUntimely := errors.AsType[untimely](err); isUntimely || errors.Is(err, pki.ErrBeyondToken) {
 			return nil, nil
 		}
@@ -165,7 +165,7 @@ func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, limit int
 }
 
 // introduced verifies the member records that a joining node receives, which have no heartbeats.
-func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.Contact, error) {
+func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.MemberRecord, error) {
 	_, records, err := g.recordsWithHeartbeats(now, nil, 0, list, gossip.MaxIntroduced)
 	return records, err
 }
@@ -175,7 +175,7 @@ func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.Con
 // records that memberRecords skips are removed with their heartbeats.
 func (g *Gate) recordsWithHeartbeats(
 	now time.Time, encodedHeartbeats []byte, firstRecord int, list []*gossippb.Envelope, limit int,
-) ([]gossip.IndexedBeat, []*view.Contact, error) {
+) ([]gossip.IndexedHeartbeat, []*view.MemberRecord, error) {
 	heartbeats, err := parseHeartbeats(encodedHeartbeats, firstRecord+len(list))
 	if err != nil {
 		return nil, nil, err
@@ -191,12 +191,12 @@ func (g *Gate) recordsWithHeartbeats(
 // dropSkipped removes the nil member records and their heartbeats, and renumbers the other
 // heartbeats. Index firstRecord refers to records[0]. Lower indexes refer to entries of the request,
 // and stay unchanged.
-func dropSkipped(heartbeats []gossip.IndexedBeat, firstRecord int, records []*view.Contact) ([]gossip.IndexedBeat, []*view.Contact) {
+func dropSkipped(heartbeats []gossip.IndexedHeartbeat, firstRecord int, records []*view.MemberRecord) ([]gossip.IndexedHeartbeat, []*view.MemberRecord) {
 	if !slices.Contains(records, nil) {
 		return heartbeats, records
 	}
 	newIndexes := make([]int, len(records)) // new index of each record; -1 if it is dropped
-	var kept []*view.Contact
+	var kept []*view.MemberRecord
 	for i, c := range records {
 		newIndexes[i] = -1
 		if c != nil {
@@ -204,7 +204,7 @@ func dropSkipped(heartbeats []gossip.IndexedBeat, firstRecord int, records []*vi
 			kept = append(kept, c)
 		}
 	}
-	var out []gossip.IndexedBeat
+	var out []gossip.IndexedHeartbeat
 	for _, b := range heartbeats {
 		if b.Index >= firstRecord {
 			b.Index = newIndexes[b.Index-firstRecord]
@@ -223,14 +223,14 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	m.DataHash = pb.GetDataHash()
 	m.SummaryHeld = pb.GetSignatureHeld()
 	m.Full = pb.GetFull()
-	m.Refill = int(min(pb.GetRefill(), gossip.MaxContacts))
+	m.Refill = int(min(pb.GetRefill(), gossip.MaxMemberRecords))
 	m.Active = pb.GetActive()
 	m.Returning = pb.GetReturning()
 	m.Gives = pb.GetGives()
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}
-	if m.Beats, err = parseHeartbeats(pb.GetBeats(), len(m.Digest)); err != nil {
+	if m.Heartbeats, err = parseHeartbeats(pb.GetBeats(), len(m.Digest)); err != nil {
 		return m, err
 	}
 	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
@@ -256,7 +256,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
 		return m, err
 	}
-	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digestLen, pb.GetContacts(), gossip.MaxContacts)
+	m.Heartbeats, m.MemberRecords, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digestLen, pb.GetContacts(), gossip.MaxMemberRecords)
 	if err != nil {
 		return m, err
 	}
@@ -271,7 +271,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 // member records.
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
-	m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
+	m.Hashes[gossip.Revocations] = pb.GetRulingsHash()
 	m.Hashes[gossip.Grants] = pb.GetGrantsHash()
 	m.FullLeaves = parseFullLeaves(pb.GetFullLeavesS())
 	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
@@ -283,7 +283,7 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	if m.Records, err = g.pushedRecords(now, pb); err != nil {
 		return m, err
 	}
-	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), 0, pb.GetContacts(), gossip.MaxPushed)
+	m.Heartbeats, m.MemberRecords, err = g.recordsWithHeartbeats(now, pb.GetBeats(), 0, pb.GetContacts(), gossip.MaxPushed)
 	return m, err
 }
 

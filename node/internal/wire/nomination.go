@@ -12,14 +12,14 @@ import (
 // whether their signers may nominate.
 func (g *Gate) nominations(list []*gossippb.Envelope) ([]records.SignedNomination, error) {
 	return parseAll(list, records.MaxNominationBatch, "nominations", func(pb *gossippb.Envelope) (n records.SignedNomination, err error) {
-		if n.Sealed, err = ParseEnvelope(pb); err == nil {
-			n.Nomination, err = pki.OpenNomination(n.Sealed, g.network)
+		if n.Envelope, err = ParseEnvelope(pb); err == nil {
+			n.Nomination, err = pki.OpenNomination(n.Envelope, g.network)
 		}
 		return n, err
 	})
 }
 
-func nominationMessage(n records.SignedNomination) *gossippb.Envelope { return Envelope(n.Sealed) }
+func nominationMessage(n records.SignedNomination) *gossippb.Envelope { return Envelope(n.Envelope) }
 
 // nominationVersions validates the list of nominations that a peer already holds.
 func nominationVersions(list []*gossippb.NominationVersion) ([]records.NominationVersion, error) {

@@ -47,7 +47,7 @@ func parseOffers(pb *gossippb.Contact) ([]view.Offer, error) {
 }
 
 // checkServes validates the services of a member record, which must be in wire form.
-func checkServes(c *view.Contact) error {
+func checkServes(c *view.MemberRecord) error {
 	offers := c.AllOffers()
 	switch {
 	case len(offers) > view.MaxServes:

@@ -29,24 +29,24 @@ type exchange interface {
 // recordHashes returns the hashes of the sender's record tables from an exchange.
 func recordHashes(pb exchange) gossip.Hashes {
 	return gossip.Hashes{
-		gossip.Nominations: pb.GetNominationsHash(), gossip.Rulings: pb.GetRulingsHash(),
-		gossip.Revocations: pb.GetRevocationsHash(), gossip.Broadcasts: pb.GetBroadcastsHash(), gossip.Grants: pb.GetGrantsHash(),
+		gossip.Nominations: pb.GetNominationsHash(), gossip.Revocations: pb.GetRulingsHash(),
+		gossip.CertRevocations: pb.GetRevocationsHash(), gossip.Broadcasts: pb.GetBroadcastsHash(), gossip.Grants: pb.GetGrantsHash(),
 	}
 }
 
 // exchangeRequestWith returns a request in which only the hashes of the record tables are set.
 func exchangeRequestWith(h gossip.Hashes) *gossippb.ExchangeRequest {
 	return &gossippb.ExchangeRequest{
-		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
-		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
+		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Revocations],
+		RevocationsHash: h[gossip.CertRevocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
 	}
 }
 
 // exchangeResponseWith returns a response in which only the hashes of the record tables are set.
 func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 	return &gossippb.ExchangeResponse{
-		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
-		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
+		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Revocations],
+		RevocationsHash: h[gossip.CertRevocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
 	}
 }
 
@@ -54,17 +54,17 @@ func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 // pushed.
 func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
 	return &gossippb.PushRequest{
-		Rulings: lists.Map(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
+		Rulings: lists.Map(r.Revocations, revocationMessage), Revocations: envelopes(r.CertRevocations),
 		Broadcasts: lists.Map(r.Broadcasts, broadcastMessage), Grants: lists.Map(r.Grants, grantMessage),
 	}
 }
 
 // pushedRecords verifies the signed records in a push, apart from its ordinary member records.
 func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.Records, err error) {
-	if r.Rulings, err = g.rulings(pb.GetRulings()); err != nil {
+	if r.Revocations, err = g.revocations(pb.GetRulings()); err != nil {
 		return r, err
 	}
-	if r.Revocations, err = g.revocations(now, pb.GetRevocations()); err != nil {
+	if r.CertRevocations, err = g.certRevocations(now, pb.GetRevocations()); err != nil {
 		return r, err
 	}
 	if r.Grants, err = g.grants(pb.GetGrants()); err != nil {
@@ -81,15 +81,15 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	switch m.Kind {
 	case gossip.Nominations:
 		return &gossippb.NominationsRequest{Versions: lists.Map(m.Versions, versionMessage)}
-	case gossip.Rulings:
-		return &gossippb.RulingsRequest{Held: held, Offered: lists.Map(m.Offered.Rulings, rulingMessage), Offset: offset, Total: total, Saved: m.Saved}
 	case gossip.Revocations:
-		return &gossippb.RevocationsRequest{Held: held, Offered: envelopes(m.Offered.Revocations), Offset: offset, Total: total}
+		return &gossippb.RulingsRequest{Held: held, Offered: lists.Map(m.Offered.Revocations, revocationMessage), Offset: offset, Total: total, Saved: m.Saved}
+	case gossip.CertRevocations:
+		return &gossippb.RevocationsRequest{Held: held, Offered: envelopes(m.Offered.CertRevocations), Offset: offset, Total: total}
 	case gossip.Grants:
 		return &gossippb.GrantsRequest{Held: held, Offered: lists.Map(m.Offered.Grants, grantMessage), Offset: offset, Total: total, Saved: m.Saved}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsRequest{
-			Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage), RulingsHash: m.Hashes[gossip.Rulings], GrantsHash: m.Hashes[gossip.Grants],
+			Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage), RulingsHash: m.Hashes[gossip.Revocations], GrantsHash: m.Hashes[gossip.Grants],
 		}
 	}
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
@@ -100,10 +100,10 @@ func encodePullResponse(m gossip.PullResponse) proto.Message {
 	switch m.Kind {
 	case gossip.Nominations:
 		return &gossippb.NominationsResponse{Nominations: lists.Map(m.Nominations, nominationMessage)}
-	case gossip.Rulings:
-		return &gossippb.RulingsResponse{Rulings: lists.Map(m.Rulings, rulingMessage), Wanted: m.Wanted}
 	case gossip.Revocations:
-		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations), Wanted: m.Wanted}
+		return &gossippb.RulingsResponse{Rulings: lists.Map(m.Revocations, revocationMessage), Wanted: m.Wanted}
+	case gossip.CertRevocations:
+		return &gossippb.RevocationsResponse{Revocations: envelopes(m.CertRevocations), Wanted: m.Wanted}
 	case gossip.Grants:
 		return &gossippb.GrantsResponse{Grants: lists.Map(m.Grants, grantMessage), More: m.More, Wanted: m.Wanted}
 	case gossip.Broadcasts:
@@ -130,15 +130,15 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		m.Kind, name = gossip.Nominations, "nominations"
 		m.Versions, err = nominationVersions(pb.GetVersions())
 	case *gossippb.RulingsRequest:
-		m.Kind, name = gossip.Rulings, "rulings"
+		m.Kind, name = gossip.Revocations, "rulings"
 		m.Saved = pb.GetSaved()
 		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxRevocations); err == nil {
-			m.Offered.Rulings, err = g.rulings(pb.GetOffered())
+			m.Offered.Revocations, err = g.revocations(pb.GetOffered())
 		}
 	case *gossippb.RevocationsRequest:
-		m.Kind, name = gossip.Revocations, "certificate revocations"
+		m.Kind, name = gossip.CertRevocations, "certificate revocations"
 		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxCertRevocations); err == nil {
-			m.Offered.Revocations, err = g.revocations(now, pb.GetOffered())
+			m.Offered.CertRevocations, err = g.certRevocations(now, pb.GetOffered())
 		}
 	case *gossippb.GrantsRequest:
 		m.Kind, name = gossip.Grants, "grants"
@@ -148,7 +148,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
-		m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
+		m.Hashes[gossip.Revocations] = pb.GetRulingsHash()
 		m.Hashes[gossip.Grants] = pb.GetGrantsHash()
 		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxBroadcasts); err == nil {
 			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
@@ -167,14 +167,14 @@ func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullRespo
 		m.Nominations, err = g.nominations(pb.GetNominations())
 	case *gossippb.RulingsResponse:
 		name = "revocation records response"
-		m.Kind = gossip.Rulings
-		m.Wanted = pb.GetWanted()
-		m.Rulings, err = g.rulings(pb.GetRulings())
-	case *gossippb.RevocationsResponse:
-		name = "certificate revocations response"
 		m.Kind = gossip.Revocations
 		m.Wanted = pb.GetWanted()
-		m.Revocations, err = g.revocations(now, pb.GetRevocations())
+		m.Revocations, err = g.revocations(pb.GetRulings())
+	case *gossippb.RevocationsResponse:
+		name = "certificate revocations response"
+		m.Kind = gossip.CertRevocations
+		m.Wanted = pb.GetWanted()
+		m.CertRevocations, err = g.certRevocations(now, pb.GetRevocations())
 	case *gossippb.GrantsResponse:
 		name = "grants response"
 		m.Kind = gossip.Grants

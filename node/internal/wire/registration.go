@@ -25,10 +25,10 @@ func CheckHello(pb *gossippb.RegisterHello) error {
 
 // A Welcome is an acceptor's verified description of itself and its network.
 type Welcome struct {
-	Genesis pki.Genesis
-	Contact *view.Contact // of the acceptor, a server-mode member of that network
-	Nonce   [pki.NonceSize]byte
-	Time    time.Time // the acceptor's clock, used only to explain a refusal
+	Genesis      pki.Genesis
+	MemberRecord *view.MemberRecord // of the acceptor, a server-mode member of that network
+	Nonce        [pki.NonceSize]byte
+	Time         time.Time // the acceptor's clock, used only to explain a refusal
 }
 
 // ParseWelcome verifies, at the joiner, that the acceptor belongs to the token's network. The
@@ -48,11 +48,11 @@ func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) 
 	if w.Genesis.Network().Pin() != network {
 		return w, errors.New("the remote node and the token belong to different networks")
 	}
-	if w.Contact, err = NewGate(w.Genesis).Contact(now, pb.GetContact()); err != nil {
+	if w.MemberRecord, err = NewGate(w.Genesis).MemberRecord(now, pb.GetContact()); err != nil {
 		return w, err
 	}
-	if w.Contact.Mode != pki.Server {
-		return w, fmt.Errorf("the remote node is in %s mode and cannot admit nodes", w.Contact.Mode)
+	if w.MemberRecord.Mode != pki.Server {
+		return w, fmt.Errorf("the remote node is in %s mode and cannot admit nodes", w.MemberRecord.Mode)
 	}
 	w.Nonce, w.Time = [pki.NonceSize]byte(pb.GetNonce()), time.UnixMilli(pb.GetTimeMs())
 	return w, nil
@@ -60,9 +60,9 @@ func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) 
 
 // A Registration is a joiner's request, as validated by the acceptor.
 type Registration struct {
-	Claim     pki.Claim     // its signatures are not verified yet; see pki.Claim.Verify
-	Contact   *view.Contact // of the joiner, without chain
-	Addresses []string      // the nominator's registration addresses, from the token
+	Claim        pki.Claim          // its signatures are not verified yet; see pki.Claim.Verify
+	MemberRecord *view.MemberRecord // of the joiner, without chain
+	Addresses    []string           // the nominator's registration addresses, from the token
 }
 
 // RegisterClaim validates a joiner's request, given the acceptor's own exporter value and nonce for
@@ -76,24 +76,24 @@ func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter
 	if err := checkAddresses("nominator addresses", r.Addresses, pki.MaxTokenAddresses); err != nil {
 		return r, err
 	}
-	r.Claim, r.Contact, err = g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
+	r.Claim, r.MemberRecord, err = g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
 	return r, err
 }
 
 // EncodeRegisterClaim returns the message that carries a joiner's claim to the acceptor.
-func EncodeRegisterClaim(c pki.Claim, record *view.Contact, token pki.Token) *gossippb.RegisterClaim {
+func EncodeRegisterClaim(c pki.Claim, record *view.MemberRecord, token pki.Token) *gossippb.RegisterClaim {
 	return &gossippb.RegisterClaim{
-		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Sealed),
-		TokenSeal: c.TokenSeal, IdentitySeal: c.IdentitySeal,
+		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Envelope),
+		TokenSeal: c.TokenSignature, IdentitySeal: c.IdentitySignature,
 		Nominator: token.Nominator[:], NominatorAddresses: token.Addresses,
 	}
 }
 
 // An Admitted is the nominator's decision, as verified by the joiner.
 type Admitted struct {
-	Chain    pki.Chain       // the joiner's own
-	Observed string          // the joiner's host as the acceptor saw it
-	Contacts []*view.Contact // peers to begin with
+	Chain         pki.Chain            // the joiner's own
+	Observed      string               // the joiner's host as the acceptor saw it
+	MemberRecords []*view.MemberRecord // peers to begin with
 }
 
 // Admitted verifies, at the joiner, that an admission has the token's mode and is signed by the
@@ -107,7 +107,7 @@ func (g *Gate) Admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki
 	if err := ParseObserved(a.Observed); err != nil {
 		return a, err
 	}
-	a.Contacts, err = g.introduced(now, pb.GetContacts())
+	a.MemberRecords, err = g.introduced(now, pb.GetContacts())
 	return a, err
 }
 

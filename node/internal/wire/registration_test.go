@@ -17,20 +17,20 @@ import (
 // A claim travels unchanged from the joiner through the acceptor to the nominator, where it is still valid.
 func TestClaimRoundTrip(t *testing.T) {
 	nw := newNetwork()
-	claim, contact := nw.validClaim()
+	claim, record := nw.validClaim()
 	// The acceptor reads the joiner's claim.
-	r, err := nw.gate.RegisterClaim(now, roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token)), nw.exporter, nw.nonce, nw.server.ID())
+	r, err := nw.gate.RegisterClaim(now, roundTrip(t, EncodeRegisterClaim(claim, record, nw.token)), nw.exporter, nw.nonce, nw.server.ID())
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Registration{Claim: claim, Contact: contact, Addresses: nw.token.Addresses}
+	want := Registration{Claim: claim, MemberRecord: record, Addresses: nw.token.Addresses}
 	if !reflect.DeepEqual(r, want) {
 		t.Errorf("\ngot  %+v\nwant %+v", r, want)
 	}
 
 	// The acceptor forwards the claim, and the nominator reads and verifies it.
-	got, joiner, err := nw.gate.Claim(now, roundTrip(t, EncodeClaim(r.Claim, r.Contact)), nw.server.ID(), nw.token.Nominator)
-	if err != nil || !reflect.DeepEqual(got, claim) || !reflect.DeepEqual(joiner, contact) {
+	got, joiner, err := nw.gate.Claim(now, roundTrip(t, EncodeClaim(r.Claim, r.MemberRecord)), nw.server.ID(), nw.token.Nominator)
+	if err != nil || !reflect.DeepEqual(got, claim) || !reflect.DeepEqual(joiner, record) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, claim)
 	}
 	if err := got.Verify(); err != nil {
@@ -44,7 +44,7 @@ func TestClaimRoundTrip(t *testing.T) {
 // Changing any field of a claim in transit invalidates one of its two signatures.
 func TestTamperedClaimFailsVerification(t *testing.T) {
 	nw := newNetwork()
-	claim, contact := nw.validClaim()
+	claim, record := nw.validClaim()
 	// Three valid member records that the claim's signatures do not cover.
 	newerRecord := nw.joinerRecord
 	newerRecord.Sequence++
@@ -61,15 +61,15 @@ func TestTamperedClaimFailsVerification(t *testing.T) {
 		"nonce":         {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, nw.server.ID()},
 		"acceptor":      {func(*gossippb.ClaimRequest) {}, nw.client.ID()},
 		"token":         {func(c *gossippb.ClaimRequest) { c.TokenKey = keyBytes(nw.client.Key()) }, nw.server.ID()},
-		"member record": {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(newer.Sealed) }, nw.server.ID()},
-		"joiner":        {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, nw.server.ID()},
+		"member record": {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(newer.Envelope) }, nw.server.ID()},
+		"joiner":        {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Envelope) }, nw.server.ID()},
 		"mode": {func(c *gossippb.ClaimRequest) {
-			c.Contact, c.Mode = Envelope(asServer.Sealed), gossippb.Mode_MODE_SERVER
+			c.Contact, c.Mode = Envelope(asServer.Envelope), gossippb.Mode_MODE_SERVER
 		}, nw.server.ID()},
 		"swapped signatures": {func(c *gossippb.ClaimRequest) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }, nw.server.ID()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := roundTrip(t, EncodeClaim(claim, contact))
+			pb := roundTrip(t, EncodeClaim(claim, record))
 			c.change(pb)
 			// The gate accepts the claim, because it is well-formed. Only Verify checks the signatures.
 			got, _, err := nw.gate.Claim(now, pb, c.acceptor, nw.token.Nominator)
@@ -87,7 +87,7 @@ func TestTamperedClaimFailsVerification(t *testing.T) {
 // The nominator's gate refuses a forwarded claim with any one malformed field, and returns zero values.
 func TestClaimRefusals(t *testing.T) {
 	nw := newNetwork()
-	claim, contact := nw.validClaim()
+	claim, record := nw.validClaim()
 	for name, c := range map[string]struct {
 		change func(*gossippb.ClaimRequest)
 		want   string
@@ -100,10 +100,10 @@ func TestClaimRefusals(t *testing.T) {
 		"mode":            {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: unknown mode 0"},
 		"two modes":       {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: the node requested server mode, but its member record specifies client mode"},
 		"member record":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read member record: missing envelope"},
-		"member":          {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(nw.signedServerRecord().Sealed) }, "read claim: read member record of " + nw.server.ID().Short() + ": a joining node must not already have an admission chain"},
+		"member":          {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(nw.signedServerRecord().Envelope) }, "read claim: read member record of " + nw.server.ID().Short() + ": a joining node must not already have an admission chain"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := roundTrip(t, EncodeClaim(claim, contact))
+			pb := roundTrip(t, EncodeClaim(claim, record))
 			c.change(pb)
 			got, joiner, err := nw.gate.Claim(now, pb, nw.server.ID(), nw.token.Nominator)
 			expectError(t, err, c.want)
@@ -117,7 +117,7 @@ func TestClaimRefusals(t *testing.T) {
 // The acceptor's gate refuses a joiner's claim with any one malformed field, and returns the zero value.
 func TestRegisterClaimRefusals(t *testing.T) {
 	nw := newNetwork()
-	claim, contact := nw.validClaim()
+	claim, record := nw.validClaim()
 	for name, c := range map[string]struct {
 		change func(*gossippb.RegisterClaim)
 		want   string
@@ -128,7 +128,7 @@ func TestRegisterClaimRefusals(t *testing.T) {
 		"token":     {func(c *gossippb.RegisterClaim) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token))
+			pb := roundTrip(t, EncodeRegisterClaim(claim, record, nw.token))
 			c.change(pb)
 			got, err := nw.gate.RegisterClaim(now, pb, nw.exporter, nw.nonce, nw.server.ID())
 			expectError(t, err, c.want)
@@ -142,7 +142,7 @@ func TestRegisterClaimRefusals(t *testing.T) {
 // welcome returns the server's valid welcome message. The server's clock is 7 ms ahead of now.
 func (nw *testNetwork) welcome() *gossippb.RegisterWelcome {
 	return &gossippb.RegisterWelcome{
-		Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(nw.signedServerRecord().Sealed), Nonce: nw.nonce[:], TimeMs: now.UnixMilli() + 7,
+		Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(nw.signedServerRecord().Envelope), Nonce: nw.nonce[:], TimeMs: now.UnixMilli() + 7,
 	}
 }
 
@@ -150,7 +150,7 @@ func (nw *testNetwork) welcome() *gossippb.RegisterWelcome {
 func TestWelcome(t *testing.T) {
 	nw := newNetwork()
 	got, err := ParseWelcome(now, roundTrip(t, nw.welcome()), nw.token.Network)
-	want := Welcome{Genesis: nw.genesis, Contact: nw.signedServerRecord(), Nonce: nw.nonce, Time: now.Add(7 * time.Millisecond)}
+	want := Welcome{Genesis: nw.genesis, MemberRecord: nw.signedServerRecord(), Nonce: nw.nonce, Time: now.Add(7 * time.Millisecond)}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, want)
 	}
@@ -167,11 +167,11 @@ func TestWelcomeRefusals(t *testing.T) {
 		"nonce":    {func(m *gossippb.RegisterWelcome) { m.Nonce = nil }, "read welcome: nonce is 0 bytes long, expected 32"},
 		"genesis":  {func(m *gossippb.RegisterWelcome) { m.Genesis[40]++ }, "read welcome: parse genesis: invalid signature"},
 		"network": {func(m *gossippb.RegisterWelcome) {
-			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.signedServerRecord().Sealed)
+			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.signedServerRecord().Envelope)
 		}, "read welcome: the remote node and the token belong to different networks"},
-		"member record": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.signedServerRecord().Sealed) }, "read welcome: read member record: invalid signature"},
+		"member record": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.signedServerRecord().Envelope) }, "read welcome: read member record: invalid signature"},
 		"client": {func(m *gossippb.RegisterWelcome) {
-			m.Contact = Envelope(nw.sign(nw.client, nw.clientRecord).Sealed)
+			m.Contact = Envelope(nw.sign(nw.client, nw.clientRecord).Envelope)
 		}, "read welcome: the remote node is in client mode and cannot admit nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -202,9 +202,9 @@ func TestAdmitted(t *testing.T) {
 	chain := testutil.Must(nw.serverChain.Admit(nw.server, nw.joiner.Key(), nw.nomination, now))
 	// This chain grants server mode, but the token is for a client.
 	byFounder := testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.joiner.Key(), now))
-	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(nw.signedServerRecord().Sealed)}}
+	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(nw.signedServerRecord().Envelope)}}
 	got, err := nw.gate.Admitted(now, roundTrip(t, good), nw.joiner.Key(), pki.Client, nw.token.Nominator)
-	if err != nil || got.Chain.Subject() != nw.joiner.Key() || got.Observed != "2001:db8::9" || len(got.Contacts) != 1 {
+	if err != nil || got.Chain.Subject() != nw.joiner.Key() || got.Observed != "2001:db8::9" || len(got.MemberRecords) != 1 {
 		t.Fatalf("Admitted = %+v, %v; want the joiner's chain, the observed address and one record", got, err)
 	}
 	for name, c := range map[string]struct {

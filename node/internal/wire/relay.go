@@ -28,7 +28,7 @@ func encodeRelays(relays []view.Relay) (addresses []string, throttled uint32) {
 }
 
 // checkRelays validates the relays of a member record.
-func checkRelays(c *view.Contact) error {
+func checkRelays(c *view.MemberRecord) error {
 	if c.Mode == pki.Client && (len(c.Relays) > 0 || c.OffersRelay) {
 		return errors.New("a client-mode member cannot use or offer a relay")
 	}

@@ -25,14 +25,14 @@ func TestReleaseInAMemberRecord(t *testing.T) {
 
 		pb := memberRecordPayload(nw.genesis.Network(), signed)
 		pb.Release = release
-		c := testutil.Must(nw.gate.Contact(now, nw.signPayload(nw.server, testutil.Must(proto.Marshal(pb)))))
+		c := testutil.Must(nw.gate.MemberRecord(now, nw.signPayload(nw.server, testutil.Must(proto.Marshal(pb)))))
 		if c.Release != want {
 			t.Errorf("member record with %q: got %q, want %q", release, c.Release, want)
 		}
 
 		unchecked := *signed
 		unchecked.Release = release
-		summary := EncodeRecord(Record{Contact: &unchecked, State: view.Alive}, false)
+		summary := EncodeRecord(Record{MemberRecord: &unchecked, State: view.Alive}, false)
 		if r := testutil.Must(ParseRecord(signed.ID, signed.Name, summary, nil)); r.Release != want {
 			t.Errorf("summary with %q: got %q, want %q", release, r.Release, want)
 		}

@@ -47,19 +47,19 @@ func unescapeService(wire string) (name string, escaped bool) {
 }
 
 // escapeOffers returns a copy of c with its services in wire form.
-func escapeOffers(c view.Contact) *view.Contact {
+func escapeOffers(c view.MemberRecord) *view.MemberRecord {
 	renameOffers(&c, view.OfferTCP, escapeService)
 	return &c
 }
 
 // unescapeOffers reverses escapeOffers in place, for a record that has passed checkServes.
-func unescapeOffers(c *view.Contact) {
+func unescapeOffers(c *view.MemberRecord) {
 	renameOffers(c, view.OfferTCP|offerEscaped, unescapeService)
 }
 
 // renameOffers applies rename to the offers that have exactly the given TCP and escape flags, and
 // inverts the escape flag of those that it changes. It does not write to the slices that c held.
-func renameOffers(c *view.Contact, flags view.OfferFlags, rename func(string) (string, bool)) {
+func renameOffers(c *view.MemberRecord, flags view.OfferFlags, rename func(string) (string, bool)) {
 	var renamed []view.Offer // a copy of c.Offers, made at the first change
 	for i, o := range c.Offers {
 		if o.Flags&(view.OfferTCP|offerEscaped) != flags {

@@ -15,10 +15,10 @@ import (
 )
 
 // offer signs the server's record with the given services.
-func (nw *testNetwork) offer(offers ...view.Offer) (*view.Contact, error) {
+func (nw *testNetwork) offer(offers ...view.Offer) (*view.MemberRecord, error) {
 	c := nw.serverRecord
 	c.Offers, c.Serves = offers, view.Available(offers)
-	return SealContact(nw.server, nw.genesis.Network(), c)
+	return SignMemberRecord(nw.server, nw.genesis.Network(), c)
 }
 
 // A TCP service name with a hyphen is escaped on the wire, and restored in both signed records and unsigned summaries.
@@ -34,17 +34,17 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 	}
 	own := testutil.Must(nw.offer(offers...))
 	var pb gossippb.Contact
-	testutil.NoError(t, proto.Unmarshal(own.Sealed.Payload, &pb))
+	testutil.NoError(t, proto.Unmarshal(own.Envelope.Payload, &pb))
 	// The flags follow the sorted wire names: 1 is TCP, 2 is gzip, and 17 is TCP with the escape flag.
 	if !slices.Equal(pb.GetServes(), []string{"g2g_x.a__b", "g2g_x.redis__cache", "pkg.Search", "redis_cache"}) ||
 		!slices.Equal(pb.GetUnhealthy(), []string{"g2g_x.a_0b.c__d"}) || !slices.Equal(pb.GetServiceFlags(), []byte{17, 1, 17, 2, 1}) {
 		t.Errorf("sent %q and %q with flags %v", pb.GetServes(), pb.GetUnhealthy(), pb.GetServiceFlags())
 	}
-	summary := EncodeRecord(Record{Contact: own, State: view.Alive}, false)
-	for what, c := range map[string]*view.Contact{
+	summary := EncodeRecord(Record{MemberRecord: own, State: view.Alive}, false)
+	for what, c := range map[string]*view.MemberRecord{
 		"own record": own,
-		"received":   testutil.Must(nw.verify(own.Sealed)),
-		"summary":    testutil.Must(ParseRecord(own.ID, own.Name, summary, nil)).Contact,
+		"received":   testutil.Must(nw.verify(own.Envelope)),
+		"summary":    testutil.Must(ParseRecord(own.ID, own.Name, summary, nil)).MemberRecord,
 	} {
 		if !slices.Equal(c.Offers, offers) || !slices.Equal(c.Serves, view.Available(offers)) {
 			t.Errorf("%s: got offers %v and served names %q, want the original ones", what, c.Offers, c.Serves)
@@ -68,9 +68,9 @@ func TestServicesThatCannotBeEscaped(t *testing.T) {
 // A name is read as it is unless it has both the TCP flag (1) and the escape flag (16), and is exactly the wire form of a
 // valid name with a hyphen.
 func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
-	read := func(name string, flags byte) (*view.Contact, error) {
+	read := func(name string, flags byte) (*view.MemberRecord, error) {
 		nw := newNetwork()
-		return nw.gate.Contact(now, nw.editedServerRecord(func(c *gossippb.Contact) { c.Serves, c.ServiceFlags = []string{name}, []byte{flags} }))
+		return nw.gate.MemberRecord(now, nw.editedServerRecord(func(c *gossippb.Contact) { c.Serves, c.ServiceFlags = []string{name}, []byte{flags} }))
 	}
 	for _, c := range []struct {
 		name  string

@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// SealSummary signs this node's data signature. It rejects what a gate would reject.
-func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Statement) (*view.Summary, error) {
+// SignSummary signs this node's data signature. It rejects what a gate would reject.
+func SignSummary(identity *pki.Identity, network pki.NetworkID, s signature.Statement) (*view.Summary, error) {
 	payload := s.AppendBinary(nil)
 	// Parse the payload as a receiver would, to reject it before it is signed.
 	parse := signature.Parse
@@ -21,7 +21,7 @@ func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Stat
 	if _, err := parse(payload); err != nil {
 		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
-	signed, err := identity.Seal(pki.DomainSignature, network, payload)
+	signed, err := identity.Sign(pki.DomainSignature, network, payload)
 	if err != nil {
 		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
@@ -58,5 +58,5 @@ func summaryEnvelope(s *view.Summary) *gossippb.Envelope {
 	if s == nil {
 		return nil
 	}
-	return Envelope(s.Sealed)
+	return Envelope(s.Envelope)
 }

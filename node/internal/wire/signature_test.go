@@ -27,19 +27,19 @@ func statement(dimension int) signature.Statement {
 
 // full returns the server's signed data signature in its full form.
 func (nw *testNetwork) full(dimension int) *view.Summary {
-	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), statement(dimension)))
+	return testutil.Must(SignSummary(nw.server, nw.genesis.Network(), statement(dimension)))
 }
 
 // summary returns the server's signed data signature in its short form.
 func (nw *testNetwork) summary(dimension int) *view.Summary {
 	s := statement(dimension)
 	s.Signature = s.Short()
-	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), s))
+	return testutil.Must(SignSummary(nw.server, nw.genesis.Network(), s))
 }
 
 // signAsSummary signs arbitrary bytes as the server's data signature.
 func (nw *testNetwork) signAsSummary(payload []byte) *gossippb.Envelope {
-	return Envelope(testutil.Must(nw.server.Seal(pki.DomainSignature, nw.genesis.Network(), payload)))
+	return Envelope(testutil.Must(nw.server.Sign(pki.DomainSignature, nw.genesis.Network(), payload)))
 }
 
 // An invalid data signature causes the whole message to be refused: an exchange request, an exchange response or a signature
@@ -52,9 +52,9 @@ func TestSignatureRefusals(t *testing.T) {
 		change(&s)
 		return nw.signAsSummary(s.AppendBinary(nil))
 	}
-	tampered := Envelope(nw.summary(3).Sealed)
+	tampered := Envelope(nw.summary(3).Envelope)
 	tampered.Payload[9]++
-	otherNetwork := testutil.Must(nw.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
+	otherNetwork := testutil.Must(nw.server.Sign(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	// The table maps a part of the expected error to the envelope that causes it.
 	for want, e := range map[string]*gossippb.Envelope{
 		"invalid signature":                                           tampered,
@@ -82,10 +82,10 @@ func TestSignatureRefusals(t *testing.T) {
 	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(otherNetwork)}); err == nil {
 		t.Error("a data signature of another network was accepted")
 	}
-	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.full(129).Sealed)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.full(129).Envelope)}); err == nil {
 		t.Error("a full data signature was accepted where the short form is required")
 	}
-	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.signedServerRecord().Sealed)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.signedServerRecord().Envelope)}); err == nil {
 		t.Error("a member record was accepted as a data signature")
 	}
 	if m, err := nw.gate.Response(now, &gossippb.SignatureResponse{}, gossip.SignatureRequest{}); err != nil || m != (gossip.SignatureResponse{}) {
@@ -93,7 +93,7 @@ func TestSignatureRefusals(t *testing.T) {
 	}
 	withNaN := statement(3)
 	withNaN.Mean[0] = float32(math.NaN())
-	if s, err := SealSummary(nw.server, nw.genesis.Network(), withNaN); err == nil || s != nil {
+	if s, err := SignSummary(nw.server, nw.genesis.Network(), withNaN); err == nil || s != nil {
 		t.Error("SealSummary signed a statement with a NaN, which every receiver refuses")
 	}
 }

@@ -18,11 +18,11 @@ func Size(m gossip.Message) int {
 	case gossip.ExchangeRequest:
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
-			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
+			bytesSize(len(m.Heartbeats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
 			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTag(flagSize(m.Returning)) + longTag(smallNumberSize(m.Refill))
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
-			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
+			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Heartbeats)*heartbeatSize) + envelopesSize(m.MemberRecords) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) +
 			flagSize(m.Gives) + longTag(flagSize(m.Idle)) + longTag(flagSize(m.Returning)) +
 			longTag(leaveNoticesSize(m.LeaveNotices)) + longTag(smallNumberSize(fullLeavesSeconds(m.FullLeaves)))
@@ -30,12 +30,12 @@ func Size(m gossip.Message) int {
 		if !m.IsZero() || len(m.Absences) > 0 {
 			break // a push with signed records or absences is encoded below
 		}
-		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted) +
+		return bytesSize(len(m.Heartbeats)*heartbeatSize) + envelopesSize(m.MemberRecords) + flagSize(m.Reached) + flagSize(m.Parted) +
 			leaveNoticesSize(m.LeaveNotices) + smallNumberSize(fullLeavesSeconds(m.FullLeaves))
 	case gossip.HintRequest:
 		return bytesSize(len(m.Hints)*hintSize) + fixedSize(exitedBits(m.Hints))
 	case gossip.HintResponse:
-		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize) +
+		return bytesSize(len(m.Heartbeats)*heartbeatSize) + envelopesSize(m.MemberRecords) + bytesSize(len(m.Hints)*hintSize) +
 			fixedSize(exitedBits(m.Hints)) + leaveNoticesSize(m.LeaveNotices)
 	case gossip.ProbeRequest:
 		return probeRequestSize(m)
@@ -48,24 +48,24 @@ func Size(m gossip.Message) int {
 }
 
 func probeRequestSize(m gossip.ProbeRequest) (n int) {
-	if m.Contact != 0 {
-		n = 1 + protowire.SizeVarint(uint64(m.Contact))
+	if m.RecordSequence != 0 {
+		n = 1 + protowire.SizeVarint(uint64(m.RecordSequence))
 	}
-	return n + probeHeartbeatSize(m.Beat)
+	return n + probeHeartbeatSize(m.Heartbeat)
 }
 
 func probeResponseSize(m gossip.ProbeResponse) (n int) {
-	if m.Contact != nil {
-		n = envelopeSize(m.Contact.Sealed)
+	if m.MemberRecord != nil {
+		n = envelopeSize(m.MemberRecord.Envelope)
 	}
 	if m.Suspected {
 		n += 1 + protowire.SizeVarint(1)
 	}
-	return n + probeHeartbeatSize(m.Beat)
+	return n + probeHeartbeatSize(m.Heartbeat)
 }
 
 // probeHeartbeatSize returns the size of the optional heartbeat in a probe or its response.
-func probeHeartbeatSize(b gossip.IndexedBeat) int {
+func probeHeartbeatSize(b gossip.IndexedHeartbeat) int {
 	if b.Sequence == 0 {
 		return 0
 	}
@@ -112,37 +112,37 @@ func bytesSize(n int) int {
 	return 1 + protowire.SizeBytes(n)
 }
 
-func envelopesSize(records []*view.Contact) (n int) {
+func envelopesSize(records []*view.MemberRecord) (n int) {
 	for _, c := range records {
-		n += envelopeSize(c.Sealed)
+		n += envelopeSize(c.Envelope)
 	}
 	return n
 }
 
 // envelopeSize returns the size of a field that holds e, including its one-byte tag and its length.
 func envelopeSize(e pki.Envelope) int {
-	return 1 + protowire.SizeBytes(bytesSize(len(e.Key))+bytesSize(len(e.Payload))+bytesSize(len(e.Seal)))
+	return 1 + protowire.SizeBytes(bytesSize(len(e.Key))+bytesSize(len(e.Payload))+bytesSize(len(e.Signature)))
 }
 
 func summarySize(s *view.Summary) int {
 	if s == nil {
 		return 0
 	}
-	return envelopeSize(s.Sealed)
+	return envelopeSize(s.Envelope)
 }
 
 // zeroSignature replaces a signature. It is shared and never modified.
-var zeroSignature = make([]byte, pki.SealSize)
+var zeroSignature = make([]byte, pki.SignatureSize)
 
-// UnsealedContact is SealContact for simulations, with zeros for the signature, which no gate
+// UnsignedMemberRecord is SignMemberRecord for simulations, with zeros for the signature, which no gate
 // accepts. Signing would cost more than everything else that a simulated node does in a second. All
 // holders of the record share its memory.
-func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
+func UnsignedMemberRecord(identity *pki.Identity, network pki.NetworkID, c view.MemberRecord) (*view.MemberRecord, error) {
 	signed, err := unsignedRecord(identity, network, c)
 	if err != nil {
 		return nil, fmt.Errorf("create member record: %w", err)
 	}
-	signed.Sealed.Seal = zeroSignature
+	signed.Envelope.Signature = zeroSignature
 	signed.Share()
 	return signed, nil
 }

@@ -17,11 +17,11 @@ import (
 )
 
 // anyMessage returns a random message of one of the kinds that the simulator sends most often.
-func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
+func anyMessage(r *rand.Rand, memberRecords []*view.MemberRecord) gossip.Message {
 	// maybeZero returns v or 0 with equal probability, because protobuf omits zero fields.
 	maybeZero := func(v uint64) uint64 { return v * uint64(r.IntN(2)) }
-	beats := make([]gossip.IndexedBeat, r.IntN(gossip.MaxBeats+1))
-	someRecords := contacts[:r.IntN(len(contacts)+1)]
+	heartbeats := make([]gossip.IndexedHeartbeat, r.IntN(gossip.MaxHeartbeats+1))
+	someRecords := memberRecords[:r.IntN(len(memberRecords)+1)]
 	hints := make([]gossip.Hint, r.IntN(gossip.MaxHints+1))
 	for i := range hints {
 		hints[i].Exited = r.IntN(32) == 0
@@ -29,22 +29,22 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	switch r.IntN(6) {
 	case 0:
 		return gossip.ExchangeRequest{
-			Salt: maybeZero(r.Uint64()), AliveHash: maybeZero(r.Uint64()), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(r.Uint64())}, Beats: beats,
+			Salt: maybeZero(r.Uint64()), AliveHash: maybeZero(r.Uint64()), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(r.Uint64())}, Heartbeats: heartbeats,
 			Digest: make([]view.Version, r.IntN(gossip.MaxDigest+1)), Full: r.IntN(2) > 0, Active: r.IntN(2) > 0, Hints: hints,
 		}
 	case 1:
-		return gossip.ExchangeResponse{AliveHash: maybeZero(1), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(2)}, Beats: beats, Contacts: someRecords, Passive: r.IntN(2) > 0, Hints: hints}
+		return gossip.ExchangeResponse{AliveHash: maybeZero(1), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(2)}, Heartbeats: heartbeats, MemberRecords: someRecords, Passive: r.IntN(2) > 0, Hints: hints}
 	case 2:
 		return gossip.HintRequest{Hints: hints}
 	case 3:
-		return gossip.HintResponse{Beats: beats, Contacts: someRecords, Hints: hints}
+		return gossip.HintResponse{Heartbeats: heartbeats, MemberRecords: someRecords, Hints: hints}
 	case 4:
-		m := gossip.ProbeRequest{Contact: uint16(maybeZero(r.Uint64() >> r.IntN(64))), Beat: beat(0, 2)}
-		m.Beat.Sequence *= uint64(r.IntN(2)) // 0 means that there is no heartbeat
+		m := gossip.ProbeRequest{RecordSequence: uint16(maybeZero(r.Uint64() >> r.IntN(64))), Heartbeat: heartbeat(0, 2)}
+		m.Heartbeat.Sequence *= uint64(r.IntN(2)) // 0 means that there is no heartbeat
 		return m
 	}
 	return gossip.PushRequest{
-		Beats: beats, Contacts: someRecords, Parted: r.IntN(2) > 0,
+		Heartbeats: heartbeats, MemberRecords: someRecords, Parted: r.IntN(2) > 0,
 		LeaveNotices: leaveNotices(r.IntN(10)), FullLeaves: time.Duration(maybeZero(uint64(gossip.MaxFullLeaves))),
 	}
 }
@@ -56,7 +56,7 @@ func TestSizeMatchesEncoding(t *testing.T) {
 	messages := slices.Concat(nw.requests(), nw.responses())
 	count := testenv.ByTier(20, 200, 200)
 	for range count {
-		messages = append(messages, anyMessage(r, []*view.Contact{nw.signedServerRecord(), nw.largestRecord(20), nw.sign(nw.client, nw.clientRecord)}))
+		messages = append(messages, anyMessage(r, []*view.MemberRecord{nw.signedServerRecord(), nw.largestRecord(20), nw.sign(nw.client, nw.clientRecord)}))
 	}
 	for _, m := range messages {
 		if got, want := Size(m), len(testutil.Must(proto.Marshal(Encode(m)))); got != want {
@@ -69,21 +69,23 @@ func TestSizeMatchesEncoding(t *testing.T) {
 func TestUnsignedRecordHasSameSize(t *testing.T) {
 	nw := newNetwork()
 	signed := nw.signedServerRecord()
-	c := testutil.Must(UnsealedContact(nw.server, nw.genesis.Network(), nw.serverRecord))
-	if !bytes.Equal(c.Sealed.Payload, signed.Sealed.Payload) || c.ID != signed.ID {
+	c := testutil.Must(UnsignedMemberRecord(nw.server, nw.genesis.Network(), nw.serverRecord))
+	if !bytes.Equal(c.Envelope.Payload, signed.Envelope.Payload) || c.ID != signed.ID {
 		t.Errorf("got  %+v\nwant %+v", c, signed)
 	}
-	push := func(c *view.Contact) gossip.Message { return gossip.PushRequest{Contacts: []*view.Contact{c}} }
+	push := func(c *view.MemberRecord) gossip.Message {
+		return gossip.PushRequest{MemberRecords: []*view.MemberRecord{c}}
+	}
 	if got, want := Size(push(c)), Size(push(signed)); got != want {
 		t.Errorf("Size of the unsigned record's push = %d, want %d", got, want)
 	}
-	if _, err := nw.gate.Contact(now, Envelope(c.Sealed)); err == nil {
+	if _, err := nw.gate.MemberRecord(now, Envelope(c.Envelope)); err == nil {
 		t.Error("the gate accepted an unsigned record")
 	}
 
-	// UnsealedContact still validates the fields.
+	// UnsignedMemberRecord still validates the fields.
 	badName := nw.serverRecord
 	badName.Name = "no name"
-	_, err := UnsealedContact(nw.server, nw.genesis.Network(), badName)
+	_, err := UnsignedMemberRecord(nw.server, nw.genesis.Network(), badName)
 	expectError(t, err, "create member record: "+pki.CheckName("no name").Error())
 }
