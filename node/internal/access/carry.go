@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -169,4 +170,221 @@ func (n *Network) keepsEvicted(r, other pki.Revocation) bool {
 		}
 		return evicts(other, l)
 	})
+}
+
+// neverExpires is a time in Unix seconds that never comes.
+const neverExpires = 1 << 62
+
+// untilOfCopy returns the [pki.Grant.Until] that marks a grant about l as a retirement's copy: one second after l
+// expires. The format of a grant cannot grow, and that field only says when to discard it.
+func untilOfCopy(l *link) int64 {
+	if l.standing {
+		return l.Chain.IssuedAt() + 1
+	}
+	return neverExpires + 1
+}
+
+// maxGrantLead is how much older than a retirement the grants are that were signed with it, in milliseconds.
+const maxGrantLead = uint64(10 * time.Second / time.Millisecond)
+
+// isCopy reports whether a retirement signed g, which is a grant about l.
+func (n *Network) isCopy(g pki.Grant, l *link) bool {
+	if !g.Token.IsZero() {
+		return false
+	}
+	if g.Until == untilOfCopy(l) {
+		return true
+	}
+	// Older versions do not mark their copies, which come just before their signer's eviction of an ancestor.
+	for above := l.parent; above != nil; above = above.parent {
+		r := n.held(g.Signer, subject{node: above.id})
+		if r.Out && !r.Confined && g.Version <= r.Version && r.Version-g.Version <= maxGrantLead {
+			return true
+		}
+	}
+	return false
+}
+
+// carryGrants adds grants that preserve the roles of the members that the plan keeps. The plan may evict the signers of
+// their present grants, and an evicted signer's grants give no roles.
+func (p *planner) carryGrants() {
+	if p.Granted.IsEmpty() {
+		return
+	}
+
+	revocationsBefore := p.with()
+	revocationsAfter := p.after()
+	grantsIgnoringEvictions := p.Granted.With(nil)
+	grantsAfter := p.rolesAfter()
+
+	for _, l := range p.links { // parents first, whose new grants limit what their descendants get
+		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(revocationsAfter, l) {
+			continue
+		}
+
+		was, is := p.decision(p.Granted, l), p.decision(grantsAfter, l)
+		if !p.keepsAccess(revocationsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
+			was = p.decision(grantsIgnoringEvictions, l)
+			if p.signedWhileEvicted(was) {
+				was.Effect = records.HeldRoles{}
+			}
+		}
+
+		wasInEffect := was.Decides && was.Why != records.GrantSignerEvicted
+		staysInEffect := was.Signer == is.Signer && is.Why != records.GrantSignerEvicted
+		if !wasInEffect || staysInEffect {
+			continue
+		}
+
+		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
+		g.Until = untilOfCopy(l)
+		p.addGrant(g)
+		grantsAfter = p.rolesAfter()
+	}
+}
+
+// signedWhileEvicted reports whether a verdict gives roles by a grant that is dated after its signer's eviction.
+func (n *Network) signedWhileEvicted(v records.GrantVerdict) bool {
+	at := n.EvictedAt(v.Signer.ID())
+	return v.Effect != records.HeldRoles{} && !at.IsZero() && v.Version >= pki.Revocation{}.Next(at)
+}
+
+// maxWarnings is the number of warnings after which a plan names no more members.
+const maxWarnings = 64
+
+// warnOfReinstatedRoles names the members that return with other roles than they had. A vouch does not sign
+// the grants of an evicted signer again, because anyone with its key can backdate them.
+func (p *planner) warnOfReinstatedRoles() {
+	after := p.rolesAfter()
+	unevicted := p.Granted.With(nil) // the grants as they would apply if nobody were evicted
+	for _, m := range lists.Filter(p.Members, func(m Member) bool { return m.Action == Reinstate }) {
+		l := p.current(m.ID)
+		command := "g2g roles set " + m.ID.String()
+		if token, pod := l.Chain.StandingToken(); pod {
+			command = "g2g roles set --token " + token.String()
+		}
+		was := p.decision(unevicted, l)
+		flag := p.founderFlag(after, l, was.Effect)
+		_, verdicts := p.explain(unevicted, l)
+		switch {
+		case len(p.Warnings) >= maxWarnings:
+			p.warn("more members may return with other roles than they had; check them with g2g roles")
+			return
+		case slices.ContainsFunc(verdicts, p.signedWhileEvicted):
+			p.warn("%s has a grant that its signer made while evicted, and returns with %s; to change that, run %s ROLE%s",
+				m.Label(), cmp.Or(m.RolesAfter.Roles.String(), "no roles"), command, flag)
+		case was.Effect != p.decision(after, l).Effect:
+			p.warn("%s returns without the roles that %s gave it, because an eviction voids that grant; if they are right, run %s %s --may-grant '%s'%s",
+				m.Label(), p.label(was.Signer.ID()), command, cmp.Or(was.Effect.Roles.String(), "--none"), was.Effect.MayGrant, flag)
+		}
+	}
+}
+
+// keepsAccess reports whether l has access under the given records. For the link of a standing token, it is enough that
+// one of the token's members has.
+func (p *planner) keepsAccess(revocations *pki.Revocations, l *link) bool {
+	if p.allows(revocations, l) {
+		return true
+	}
+	return l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(revocations, pod) })
+}
+
+// CheckCarried returns an error if revocation records would void grants that signer has not replaced.
+func (n *Network) CheckCarried(signer pki.Key, records []pki.Revocation) error {
+	p := &planner{Network: n, signer: signer, Plan: Plan{Revocations: records}}
+	p.carryGrants()
+	if len(p.Grants) > 0 {
+		return Refusal("the change would void grants that have not been signed again; run the command again, with a current version of g2g")
+	}
+	return nil
+}
+
+// The rest of this file copies the evictions that deny no known chain below a kept member, so that their IDs cannot join there.
+
+// copyFraction is the share of the table up to which a signer adds optional copies. Those of the founder key are never
+// freed, so they would otherwise fill the table over generations of roots.
+const copyFraction = 1.0 / 4
+
+// keepsIDOut reports whether r evicts an ID that is to stay out of the opened branches too. That requires a chain over
+// which its signer had authority, because a copy would give force to any other record. An ID that has joined again
+// elsewhere is left out.
+func (p *planner) keepsIDOut(r pki.Revocation) bool {
+	links := p.bySubject[subject{node: r.Node}]
+	evicted := slices.ContainsFunc(links, func(l *link) bool { return evicts(r, l) })
+	return evicted && !slices.ContainsFunc(links, hasAccess)
+}
+
+// checkCapacityWithCopies adds the copies of carryByID and checks the capacity of the tables. The copies are optional,
+// so it leaves them out if the plan fits only without them.
+func (p *planner) checkCapacityWithCopies() error {
+	if len(p.byID) == 0 {
+		return p.checkCapacity()
+	}
+	revocationsBefore, warningsBefore := slices.Clone(p.Revocations), slices.Clone(p.Warnings)
+	p.carryByID(p.spaceForCopies())
+	if p.checkCapacity() == nil {
+		return nil
+	}
+	p.Revocations, p.Warnings = revocationsBefore, warningsBefore
+	p.carryByID(0)
+	return p.checkCapacity()
+}
+
+// carryByID copies the evictions of IDs that have no chain below an opened link, but could join there later. No
+// present access depends on them, so the plan takes as many as fit into space, the newest first, and names the others.
+func (p *planner) carryByID(space float64) {
+	needed := slices.Clone(p.Revocations)
+	after := p.after()
+
+	var copied, omitted []string
+	for _, original := range p.byID {
+		if slices.ContainsFunc(p.Revocations, func(r pki.Revocation) bool { return r.Node == original.Node }) {
+			continue // the plan has decided on this ID
+		}
+
+		if len(p.Revocations) <= maxCarried && space >= 1 {
+			r := p.copyOf(original, after)
+			size := slots(p.asSigned([]pki.Revocation{r}))
+			if size <= space && r.Check() == nil {
+				space -= size
+				p.addCopy(r, original)
+				copied = append(copied, p.label(r.Node))
+				continue
+			}
+		}
+		omitted = append(omitted, fmt.Sprintf("%s (%s)", p.label(original.Node), original.Node.Short()))
+	}
+	p.moveToEnd(needed...) // so that no peer applies them before the copies
+
+	if len(copied) > 0 {
+		p.warn("these stay evicted, also if they try to join through a kept member or token: %s", listFirst(copied))
+	}
+	if len(omitted) > 0 {
+		p.warn("there is no space to sign these evictions again, so their IDs can join through a kept member or token; "+
+			"evict those that matter again: %s", lists.JoinFirst(omitted, maxCarried))
+	}
+}
+
+// spaceForCopies returns how many records carryByID may add. The table must stay below its warning, and the signer
+// within copyFraction.
+func (p *planner) spaceForCopies() float64 {
+	usage, _ := p.revocationUsage(p.Revocations...)
+	belowWarning := warnFraction*usage.limit - usage.used - 1
+	return min(belowWarning, copyFraction*usage.limit-float64(usage.bySigner[p.signer]))
+}
+
+// warnOfCopies names the members that a reinstating retirement leaves out, because an earlier retirement has copied
+// the target's evictions of them.
+func (p *planner) warnOfCopies() {
+	var names []string
+	for _, s := range p.Existing {
+		own := p.planned(subjectOf(s.Revocation))
+		if s.Out && s.Signer.ID() == p.req.Peer && own.Out && own.Version == s.Version {
+			names = append(names, p.subjectLabel(s.Revocation))
+		}
+	}
+	if len(names) > 0 {
+		p.warn("an earlier --keep-others has signed the evictions of these again, so they stay out until you run g2g vouch for each: %s",
+			listFirst(names))
+	}
 }

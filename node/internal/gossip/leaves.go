@@ -1,11 +1,13 @@
 package gossip
 
 import (
+	"iter"
 	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -213,4 +215,191 @@ func (rl *recentLeaves) addMissed(now time.Time, records *[]*view.MemberRecord, 
 			*records = append(*records, l.record)
 		}
 	}
+}
+
+// A leave is a graceful leave that this node has heard of, whether or not it lists the member.
+type leave struct {
+	notice  view.LeaveNotice
+	record  *view.MemberRecord // nil in the table of notices
+	at      time.Time          // when it arrived
+	waiting bool               // it is queued for a push
+	senders []pki.ID           // the peers that have sent it while it was waiting, and need no push
+}
+
+// noteSender records that a peer has the leave.
+func (l *leave) noteSender(id pki.ID) {
+	if l.waiting && len(l.senders) < MaxActive && !slices.Contains(l.senders, id) {
+		l.senders = append(l.senders, id)
+	}
+}
+
+// A leaveTable holds the latest leaves, for at most view.Forget, and queues those that are to be pushed.
+type leaveTable[K comparable] struct {
+	limit   int
+	byKey   map[K]*leave
+	order   []keyedLeave[K] // oldest first
+	waiting []*leave        // oldest first
+}
+
+type keyedLeave[K comparable] struct {
+	key K
+	*leave
+}
+
+func newLeaveTable[K comparable](limit int) leaveTable[K] {
+	return leaveTable[K]{limit: limit, byKey: map[K]*leave{}}
+}
+
+// put stores a leave. It replaces one with the same key, or else the oldest if the table is full.
+func (t *leaveTable[K]) put(key K, l *leave) {
+	switch {
+	case t.byKey[key] != nil:
+		t.order = slices.DeleteFunc(t.order, func(other keyedLeave[K]) bool { return other.key == key })
+	case len(t.order) == t.limit:
+		t.dropOldest()
+	}
+	t.byKey[key] = l
+	t.order = append(t.order, keyedLeave[K]{key, l})
+}
+
+func (t *leaveTable[K]) dropOldest() {
+	delete(t.byKey, t.order[0].key)
+	t.order = t.order[1:]
+}
+
+// expire drops the leaves that are older than view.Forget.
+func (t *leaveTable[K]) expire(now time.Time) {
+	for len(t.order) > 0 && now.Sub(t.order[0].at) > view.Forget {
+		t.dropOldest()
+	}
+}
+
+// newestFirst iterates over the leaves.
+func (t *leaveTable[K]) newestFirst(yield func(*leave) bool) {
+	for _, l := range slices.Backward(t.order) {
+		if !yield(l.leave) {
+			return
+		}
+	}
+}
+
+// queue adds a leave to those that wait for a push, unless there are too many.
+func (t *leaveTable[K]) queue(l *leave) {
+	if !l.waiting && len(t.waiting) < t.limit {
+		l.waiting = true
+		t.waiting = append(t.waiting, l)
+	}
+}
+
+// lackedBy iterates over those of the first count waiting leaves that a peer has not sent.
+func (t *leaveTable[K]) lackedBy(id pki.ID, count int) iter.Seq[*leave] {
+	return func(yield func(*leave) bool) {
+		for _, l := range t.waiting[:count] {
+			if !slices.Contains(l.senders, id) && !yield(l) {
+				return
+			}
+		}
+	}
+}
+
+// dequeue removes the first count waiting leaves, which have been pushed.
+func (t *leaveTable[K]) dequeue(count int) {
+	for _, l := range t.waiting[:count] {
+		l.waiting = false
+		l.senders = nil
+	}
+	t.waiting = slices.Delete(t.waiting, 0, count)
+}
+
+const (
+	// noticeSpacing is the time between pushes of notices. A call costs more in framing than ten notices do.
+	noticeSpacing = time.Second
+
+	// maxRepeated is how many notices of one batch the next repeats. Pushes to fanOut peers miss one node in twenty,
+	// and the exchanges of a calm view are slow to repair that. A repeat is much cheaper than a call to another peer.
+	maxRepeated = 8
+)
+
+// schedulePush makes a push due once spacing has passed since the last one.
+func (rl *recentLeaves) schedulePush(now time.Time, spacing time.Duration) {
+	if rl.host.Overloaded() {
+		spacing = overloadPushSpacing
+	}
+	due := latest(now.Add(pushDelay), rl.lastPush.Add(spacing))
+	if rl.nextPush.IsZero() || due.Before(rl.nextPush) {
+		rl.nextPush = due
+	}
+}
+
+// A leaveBatch is the content of one round of pushes.
+type leaveBatch struct {
+	records, notices int // how many of those that wait
+	fullLeaves       time.Duration
+	announces        bool // fullLeaves alone is worth a push
+}
+
+// push sends a batch of the waiting leaves to some active peers that lack a part of it. A client only discards it.
+func (rl *recentLeaves) push(now time.Time) {
+	batch := rl.nextBatch(now)
+	targets := fanOut
+	if rl.pushToAll {
+		targets = MaxActive
+	}
+
+	hasNews := func(e *view.Entry) bool {
+		req := rl.pushFor(e, batch)
+		announces := batch.announces && req.FullLeaves > 0
+		return announces || len(req.MemberRecords) > 0 || len(req.LeaveNotices) > 0
+	}
+	if rl.mode() == pki.Server {
+		for _, id := range rl.pushTargets(targets, hasNews) {
+			req := rl.pushFor(rl.view.Get(id), batch)
+			if len(req.LeaveNotices) > 0 {
+				req.LeaveNotices = append(req.LeaveNotices, rl.repeats...)
+			}
+			rl.host.send(now, id, req)
+		}
+	}
+
+	rl.repeats = lists.Map(rl.notices.waiting[:min(batch.notices, maxRepeated)], func(l *leave) view.LeaveNotice { return l.notice })
+	rl.records.dequeue(batch.records)
+	rl.notices.dequeue(batch.notices)
+	if batch.announces {
+		rl.announced = rl.fullUntil
+	}
+	rl.lastPush = now
+	rl.nextPush = time.Time{}
+	rl.pushToAll = false
+	if len(rl.records.waiting) > 0 || len(rl.notices.waiting) > 0 {
+		rl.schedulePush(now, 0)
+	}
+}
+
+// nextBatch returns as many of the waiting leaves as fit into a push.
+func (rl *recentLeaves) nextBatch(now time.Time) leaveBatch {
+	var records []*view.MemberRecord
+	for _, l := range rl.records.waiting {
+		if fillsMessage(records) {
+			break
+		}
+		records = append(records, l.record)
+	}
+	return leaveBatch{
+		records:    len(records),
+		notices:    min(len(rl.notices.waiting), MaxLeaveNotices-maxRepeated),
+		fullLeaves: rl.fullLeaves(now),
+		announces:  rl.mustAnnounce(),
+	}
+}
+
+// pushFor returns the part of a batch that a peer lacks and understands.
+func (rl *recentLeaves) pushFor(to *view.Entry, batch leaveBatch) (req PushRequest) {
+	for l := range rl.records.lackedBy(to.ID, batch.records) {
+		req.MemberRecords = append(req.MemberRecords, l.record)
+	}
+	for l := range rl.notices.lackedBy(to.ID, batch.notices) {
+		req.LeaveNotices = append(req.LeaveNotices, l.notice)
+	}
+	req.FullLeaves = batch.fullLeaves
+	return req
 }

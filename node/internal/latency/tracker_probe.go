@@ -310,3 +310,209 @@ func (t *Tracker) Connected(now time.Time, id pki.ID) bool {
 	p := t.paths[id]
 	return p != nil && !p.probing && !p.dialed.IsZero() && now.Sub(p.dialed) < idleLife
 }
+
+// A probe takes its samples within moments, so one spell of load at either end can inflate them all, and regular probes
+// would take minutes to outvote them. A new estimate is therefore rechecked until a later probe confirms it.
+const (
+	settleTime     = 2 * time.Minute // limits the rechecks of a peer, because some paths are always noisy
+	recheckSpacing = 3 * time.Second // between rechecks while they are noisy, and between probes of one peer
+	rechecksAtOnce = 8               // per call of Pings, once the noise has ended
+)
+
+// recheck starts probes of the peers whose estimates are in doubt, least recently probed first. Load tends to affect all
+// paths, so one probe at a time is enough to find out when it ends.
+func (t *Tracker) recheck(now time.Time, active []pki.ID, busy bool) (pings []Ping) {
+	limit := 1
+	if (t.noiseEnded || t.hasMoved(now)) && !busy {
+		limit = rechecksAtOnce
+	} else if now.Before(t.nextRecheck) {
+		return nil
+	}
+
+	// A recheck is not worth a handshake, so it needs a connection that stays open.
+	connected := active
+	if t.roundRobin <= maxKeptOpen {
+		connected = t.cfg.View.IDs()
+	}
+	var due []pki.ID
+	for _, id := range connected {
+		if t.needsRecheck(now, id) {
+			due = append(due, id)
+		}
+	}
+	slices.SortStableFunc(due, t.byLastProbe)
+
+	for _, id := range due[:min(len(due), limit)] {
+		t.paths[id].begin(now)
+		t.nextRecheck = now.Add(recheckSpacing)
+		t.noiseEnded = false
+		pings = append(pings, Ping{id, probePings})
+	}
+	return pings
+}
+
+// needsRecheck reports whether a peer's estimate is in doubt, and the peer may be probed now. Quiet members pay for
+// their traffic, so they take no part.
+func (t *Tracker) needsRecheck(now time.Time, id pki.ID) bool {
+	p := t.paths[id]
+	if p == nil || p.probing || now.Sub(p.probed) < recheckSpacing {
+		return false
+	}
+	settling := !p.confirmed && now.Before(p.settleBy)
+	if !settling && !t.mayHaveShifted(now, p) {
+		return false
+	}
+	e := t.cfg.View.Get(id)
+	return eligible(e) && !t.eitherQuiet(e)
+}
+
+// eitherQuiet reports whether this node or the peer is quiet.
+func (t *Tracker) eitherQuiet(e *view.Entry) bool { return t.Quiet || e.QuietPace() > 0 }
+
+// compare checks an estimate that is still settling against a new probe. If the probe shows that the earlier samples were
+// distorted, compare discards them and returns true. They would otherwise keep the estimate high, or its uncertainty so
+// large that distinct groups merge.
+func (t *Tracker) compare(now time.Time, p *path, before, probe Estimate) (discarded bool) {
+	if !now.Before(p.settleBy) {
+		return false
+	}
+
+	// Load only adds delay, so a probe that is slower than the estimate says nothing against it.
+	slower := probe.RTT > before.RTT+probe.Tolerance()
+	if slower || !probe.Steady() {
+		p.confirmed = false
+		return false
+	}
+
+	if !p.confirmed {
+		t.noiseEnded = true
+	}
+
+	// One steady probe can be luck, so it confirms only an estimate that was steady too.
+	faster := probe.RTT < before.RTT-probe.Tolerance()
+	p.confirmed = !faster && before.Steady()
+	if p.confirmed {
+		return false
+	}
+
+	p.samples = Samples{}
+	t.regroupCorrected(now)
+	return true
+}
+
+// Called records how long a call other than a probe took. That is no sample, because it includes the peer's work. But no
+// call is faster than the RTT, so a much faster one disproves an estimate that two inflated probes have confirmed.
+func (t *Tracker) Called(now time.Time, id pki.ID, took time.Duration) {
+	p := t.paths[id]
+	if p == nil || !p.confirmed || !now.Before(p.settleBy) {
+		return
+	}
+	if p.rtt-took <= max(p.rtt/2, MinTolerance) {
+		return
+	}
+
+	// The cause has probably inflated the other estimates too.
+	for _, other := range t.paths {
+		other.confirmed = false
+	}
+}
+
+// Samples that keep contradicting an estimate replace it, because they would take long to outvote it. An idle node takes
+// few samples, so it rechecks a peer after the first.
+const (
+	minShift     = 5 * time.Millisecond // the smallest difference between two RTTs that is not noise
+	noiseSpreads = 4                    // multiples of an estimate's spread that still count as noise
+	shiftTime    = 2 * time.Minute      // longer than most spells of load
+
+	// A node that has moved sees many RTTs change. It then probes all connected peers, which tells each of them too.
+	shiftsOfAMove = 2
+)
+
+// A shift is a series of samples that contradict an estimate. The zero value means that the latest sample agreed.
+type shift struct {
+	since   time.Time
+	from    Estimate // the estimate before it
+	samples *Samples
+	probed  bool // a probe of several samples belongs to it
+
+	// withheld says that the estimate stays as it was meanwhile. Rechecks during a spell of load would outvote it at once.
+	withheld bool
+}
+
+// contradicts reports whether the lowest of some RTTs is too far from an estimate to be noise.
+func contradicts(rtts []time.Duration, estimate Estimate) bool {
+	noise := max(estimate.RTT/4, noiseSpreads*estimate.Spread, minShift)
+	return (slices.Min(rtts) - estimate.RTT).Abs() > noise
+}
+
+// trackShift compares new samples with a settled estimate, and reports whether they must still be added to it.
+func (t *Tracker) trackShift(now time.Time, e *view.Entry, estimate Estimate, rtts []time.Duration) (add bool) {
+	p := t.path(e.ID)
+	if !p.shift.since.IsZero() {
+		estimate = p.shift.from
+	}
+	if !contradicts(rtts, estimate) {
+		p.shift = shift{}
+		return true
+	}
+
+	if p.shift.since.IsZero() {
+		slower := slices.Min(rtts) > estimate.RTT // load only adds delay
+		rechecked := t.Idle && t.Warm(e.ID) && !t.eitherQuiet(e)
+		p.shift = shift{since: now, from: estimate, samples: &Samples{}, withheld: slower && rechecked}
+	}
+	for _, rtt := range rtts {
+		p.shift.samples.Add(now, rtt)
+	}
+	if len(rtts) >= Enough {
+		t.confirmShift(now, p)
+	}
+
+	lasted := now.Sub(p.shift.since) >= shiftTime && p.shift.samples.Count(now.Add(-Fresh)) >= Enough
+	if !lasted {
+		return !p.shift.withheld
+	}
+	p.samples = *p.shift.samples
+	p.sampled = now
+	p.shift = shift{}
+	t.regroupCorrected(now)
+	return false
+}
+
+// confirmShift records that a whole probe contradicts an estimate.
+func (t *Tracker) confirmShift(now time.Time, p *path) {
+	p.shift.probed = true
+	t.shifted = now
+	if !t.hasMoved(now) && t.shifts() >= shiftsOfAMove {
+		t.movedAt = now
+	}
+}
+
+// hasMoved reports whether the shifts of this node's latest move may still be unsettled.
+func (t *Tracker) hasMoved(now time.Time) bool { return now.Sub(t.movedAt) <= 2*shiftTime }
+
+// shifts returns the number of peers whose shifts a probe has confirmed.
+func (t *Tracker) shifts() (n int) {
+	for _, p := range t.paths {
+		if p.shift.probed {
+			n++
+		}
+	}
+	return n
+}
+
+// mayHaveShifted reports whether a peer is due for a probe that confirms or ends a shift.
+func (t *Tracker) mayHaveShifted(now time.Time, p *path) bool {
+	switch {
+	case !t.Idle && !p.shift.withheld: // it takes enough samples anyway
+		return false
+	case p.probed.Before(t.movedAt):
+		return true
+	case p.shift.probed:
+		return now.Sub(p.probed) >= shiftTime/3
+	}
+	return !p.shift.since.IsZero()
+}
+
+// steady reports whether no probe has recently contradicted an estimate.
+func (t *Tracker) steady(now time.Time) bool { return now.Sub(t.shifted) > steadySpacing }

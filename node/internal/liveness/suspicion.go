@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -73,3 +74,460 @@ func (j *Detector) clearSuspicion(id pki.ID) {
 		j.suspects = slices.Delete(j.suspects, i, i+1)
 	}
 }
+
+// A grace records what decides the end of a suspect's grace period, in which the suspect or another
+// member can show that it is alive.
+type grace struct {
+	start    time.Time // when members know of the suspicion; zero until a call fails
+	far      bool      // refutations travel slowly: the view is full, or the suspect may lack a relay
+	reopened time.Time // when this node was called again after a gap; zero if there was none
+}
+
+// startGrace starts the grace period of a suspect after the first of a series of failed calls.
+func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
+	if s.grace.start.IsZero() || s.exited {
+		s.since = latest(s.since, c.Begun)
+	}
+	// Only members that know of the suspicion can refute it. Unless one of them has reported it, they
+	// are notified after the second failed call.
+	start := now.Add(probeSoon)
+	if s.reporters > 0 {
+		start = latest(s.since, c.Begun)
+	}
+	s.grace = grace{start: start, far: j.viewIsFull() || c.Hidden}
+	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
+}
+
+// graceEnd returns when the suspect's grace period ends. Each extension below prevents false verdicts,
+// which TestVerdicts or TestOutcomes in package sim counts.
+func (s *suspicion) graceEnd() time.Time {
+	length := refuteTime
+	if s.grace.far {
+		length = refuteFar
+	}
+	length += s.entry.QuietPace() // a quiet peer shows that it is alive with its next call
+	end := s.grace.start.Add(length)
+
+	// This node's port may have been blocked, which kept refutations out.
+	end = latest(end, s.grace.reopened.Add(probeSpacing))
+
+	// Calls to a one-way peer fail although it runs, so its next heartbeat gets time to arrive.
+	if OneWay(s.entry) {
+		end = latest(end, s.entry.Born().Add(refuteFar))
+	}
+	return end
+}
+
+// unrefuted reports whether a suspect's grace period is over, and a refutation could have arrived.
+func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
+	end := s.graceEnd()
+	if now.Before(end) {
+		return false
+	}
+	wasCalled := j.called.After(end.Add(-refuteTime))
+	rarelyCalled := j.cfg.Silent || j.Quiet > 0 // a client or a quiet node cannot wait for a call
+	return wasCalled || rarelyCalled || j.onlyPeerRefuses(s)
+}
+
+// Progressed records a newer heartbeat from a peer. The previous heartbeat arrived at seen and had
+// reached the given age.
+func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
+	if j.usesThreshold(e) {
+		j.detector.Heartbeat(e.ID, e.Incarnation, e.HeartbeatSequence, e.Born())
+		// An age that spans an outage of this node, or that slow gossip has raised, is no sample of the
+		// usual age.
+		if seen.After(j.outageEnd) && j.slackOf(e) == 0 {
+			j.detector.Completed(e.ID, age)
+		}
+	}
+	if s := j.suspicion(e.ID); s != nil && j.clearedByHeartbeat(now, s, e) {
+		if len(s.members) > 0 { // the suspicion has spread, and gossip would refute it too late
+			j.reportAlive(now, e.ID, false)
+		}
+		j.clearSuspicion(e.ID)
+	}
+	switch {
+	case e.State != view.Late:
+	case j.overdue(now, e): // the peer stays late, but the reading that made it so is of an older heartbeat
+		j.history(e.ID).decide(e, j.gossipReading(now, e))
+	default:
+		j.markOnTime(now, e)
+	}
+}
+
+// clearedByHeartbeat reports whether a suspect's latest heartbeat ends the suspicion. One that was
+// produced more than refuteSlack after the suspicion began always does. An earlier one does if there is
+// no evidence against the peer and it is within its failure threshold.
+func (j *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry) bool {
+	if e.Born().After(s.since.Add(refuteSlack)) {
+		return true
+	}
+	noEvidence := s.failures+s.answers+s.reporters == 0
+	return noEvidence && !j.overdue(now, e)
+}
+
+// Reported handles a member's report that a peer has failed. If inExchange is set, the hint came with a
+// gossip exchange and needs no refutation, because the response carries the latest heartbeats. The work
+// that false reports can cause is rate limited.
+func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, inExchange bool) {
+	if !Monitored(e) || j.Starting(now) {
+		return
+	}
+
+	s := j.suspicion(e.ID)
+	exited := h.Exited && h.Incarnation == e.Incarnation
+	justSeen := now.Sub(e.Direct.Shown) < probeSpacing
+	justRefuted := s != nil && now.Sub(s.reportedAlive) < refuteTime
+	// A reporter needs longer than these intervals to see a timeout, so the sign of life is the newer
+	// evidence. An exit is different, because a process can exit right after a call.
+	recentlyAlive := (justSeen || justRefuted) && !exited
+	running := OneWay(e) || recentlyAlive
+	if running && !h.Stalled && !j.overdue(now, e) {
+		if !inExchange {
+			j.refute(now, from, e.ID)
+		}
+		return
+	}
+
+	if j.Overloaded() && !exited {
+		return
+	}
+	if s == nil {
+		if !j.outbox.allowHint(now) {
+			return
+		}
+		s = j.suspect(now, e)
+	}
+	if j.awaitsGossip(now, s) {
+		return
+	}
+
+	// A refusal by a peer that has never answered counts only once there is a witness, so earlier probes proved nothing.
+	firstWitnessOfExit := exited && s.reporters == 0
+
+	// The sender joins the reporters, which come first in s.members.
+	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
+		s.members = slices.Insert(s.members, s.reporters, from)
+		s.reporters++
+	}
+	s.stalled = s.stalled || h.Stalled
+	if exited {
+		s.exit()
+	}
+
+	j.report(now, s.hint(h.Stalled))
+	switch {
+	case exited && s.refused:
+		j.conclude(now, s)
+	case firstWitnessOfExit, now.Sub(s.probed) >= probeSpacing:
+		j.probe(now, s)
+	}
+}
+
+// SignOfLife records a sign of life from a peer that may be unreachable: it called this node (called),
+// or a member reached it. This does not keep a peer alive past its failure threshold.
+func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
+	if e == nil || j.overdue(now, e) {
+		return
+	}
+	s := j.suspicion(e.ID)
+	if s != nil && s.gone() && !called {
+		return // the member's report predates the exit
+	}
+	e.Direct.Shown = now
+	if s == nil || s.failures+s.reporters == 0 { // there is no evidence to refute
+		return
+	}
+	if now.Sub(s.reportedAlive) < probeSpacing {
+		return
+	}
+	s.failures = 0
+	s.calls = 0
+	s.refused = false
+	s.reportedAlive = now
+	if called {
+		s.exited = false
+		j.cfg.Node.Probe(now, e, false) // if it answers, other members will reach it too
+	}
+	j.reportAlive(now, e.ID, called)
+}
+
+// Answered records a suspect's answer to a call that started at begun. reported is the suspect's
+// own account of its latest heartbeat.
+func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Heartbeat) {
+	s := j.suspicion(e.ID)
+	if s == nil {
+		return
+	}
+	s.probing = false
+	excessAge := j.stuck(now, e, reported)
+	pastThreshold := excessAge > 0 || j.overdue(now, e)
+	// The peer answered after begun, so this age excludes the time that the answer took to arrive.
+	missedPeriod := j.cfg.Strict || ownAge(begun, e, reported) > e.Period
+	switch {
+	case !Monitored(e):
+		j.clearSuspicion(e.ID)
+	case !pastThreshold || !missedPeriod: // the peer is making progress
+		j.clearSuspicion(e.ID)
+		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
+			j.refute(now, id, e.ID)
+		}
+	case begun.After(j.outageEnd) && !j.Outdated(now, begun): // the answer is reliable evidence of a stall
+		proved := s.stalled && excessAge > probeSoon
+		j.noteStall(now, s, reported, proved)
+	}
+}
+
+// noteStall records that a suspect answered without making progress. Two such answers declare it
+// dead. One is enough if proved is set, which means that another member also found it stalled and
+// that it is well past its threshold.
+func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Heartbeat, proved bool) {
+	// The suspect answered, so the evidence that it is silent no longer holds.
+	s.failures = 0
+	s.calls = 0
+	s.refused = false
+	s.exited = false
+
+	r := j.answerReading(now, s.entry, reported)
+	j.markLate(now, s.entry, r)
+	s.answers++
+	if s.answers >= enough || proved {
+		s.since = now
+		j.declareDead(now, s, Stalled, r)
+	}
+}
+
+// Met records the heartbeat that a peer reported about itself in a routine call. If the heartbeat
+// is too old, the peer becomes a suspect and is probed again.
+func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Heartbeat) {
+	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence {
+		return
+	}
+	e.Direct.Met = now
+	s := j.suspicion(e.ID)
+	if s == nil && j.Sees(now) {
+		j.detector.Met(e.ID, reported.Sequence, ownAge(now, e, reported), e.Period)
+	}
+	if s != nil || j.stuck(now, e, reported) <= 0 {
+		return
+	}
+	s = j.suspect(now, e)
+	if reported.Age <= e.Period { // the message was delayed or the peer is lying, and a probe shows which
+		j.probe(now, s)
+		return
+	}
+	s.probed = now // this call serves as the first probe
+	j.noteStall(now, s, reported, false)
+}
+
+// ownAge returns the heartbeat age that a peer reported, but no less than the time since this node
+// first saw that heartbeat.
+func ownAge(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
+	return max(reported.Age, now.Sub(e.Seen))
+}
+
+// stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That threshold
+// is lower than the usual one, because the age includes no gossip delay. The result is negative within the
+// threshold, and 0 if the report cannot be assessed.
+func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
+	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence || !j.Sees(now) {
+		return 0
+	}
+	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
+}
+
+const controlSpacing = 250 * time.Millisecond
+
+// Deadline returns when Advance next has work to do, or the zero time if it has none.
+func (j *Detector) Deadline() time.Time {
+	flushFirst := !j.outbox.next.IsZero() && j.outbox.next.Before(j.control)
+	if j.control.IsZero() || flushFirst {
+		return j.outbox.next
+	}
+	return j.control
+}
+
+// Advance sends the queued reports and the control probe that are due.
+func (j *Detector) Advance(now time.Time) {
+	j.ran = now
+	if !j.outbox.next.IsZero() && !now.Before(j.outbox.next) {
+		j.flush(now)
+	}
+	if j.control.IsZero() || now.Before(j.control) {
+		return
+	}
+	j.control = time.Time{}
+
+	j.Decide(now) // a verdict may be waiting for a control probe that sendControl has postponed
+	for _, s := range j.suspects {
+		// A pending probe needs a control probe, unless another peer has answered a call since the probe
+		// began, and some peer was heard well into the probe.
+		if s.probing && (!j.answeredSince(s.probed, s.id) || !j.heard.After(s.probed.Add(heardAfter))) {
+			j.sendControl(now, s.id) // one answer shows, for all suspects, that this node is connected
+			j.scheduleControl(now.Add(controlSpacing))
+			return
+		}
+	}
+}
+
+// Stop cancels all pending reports and probes. Call it when the node leaves.
+func (j *Detector) Stop() {
+	j.control = time.Time{}
+	j.outbox.next = time.Time{}
+	j.suspects = nil
+}
+
+// probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
+// skipped if another peer answers first.
+func (j *Detector) probe(now time.Time, s *suspicion) {
+	probing := lists.Count(j.suspects, func(o *suspicion) bool { return o.probing })
+	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || j.awaitsBacklog(now, s) || !j.allowProbe(now, s) {
+		return
+	}
+	s.probing = true
+	s.probed = now
+	j.cfg.Node.Probe(now, s.entry, s.failures > 0)
+	j.scheduleControl(now.Add(controlDelay))
+}
+
+// awaitsGossip reports whether to wait for a heartbeat instead of probing and reporting a relayed suspect.
+// Many suspects at once suggest that a relay has restarted. If all the members behind it were probed, the
+// handshakes would use up the relay's rate limit.
+func (j *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
+	relayMayHaveFailed := len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0
+	return relayMayHaveFailed && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
+}
+
+// awaitsBacklog reports whether a suspect is spared probes until it has caught up with its handshakes. One whose
+// process has exited has none.
+func (j *Detector) awaitsBacklog(now time.Time, s *suspicion) bool {
+	return !s.exited && j.cfg.Node.Backlogged(now, s.id)
+}
+
+// scheduleControl schedules a control probe for the given time, unless one is due earlier.
+func (j *Detector) scheduleControl(at time.Time) {
+	if j.control.IsZero() || at.Before(j.control) {
+		j.control = at
+	}
+}
+
+// sendControl sends a control probe to a peer that is not suspected. An answer shows that this
+// node's own connectivity works. The probe names the suspects so that the peer can refute them,
+// because pushed refutations alone miss one node in twenty.
+func (j *Detector) sendControl(now time.Time, except pki.ID) {
+	spacing := controlSpacing
+	if j.Overloaded() {
+		spacing = overloadSpacing
+	}
+	if next := j.lastControl.Add(spacing); now.Before(next) {
+		j.scheduleControl(next)
+		return
+	}
+
+	candidates := j.controlCandidates(except)
+	if len(candidates) == 0 {
+		return
+	}
+
+	j.lastControl = now
+	target := candidates[j.cfg.Random.IntN(len(candidates))]
+	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {
+		j.cfg.Node.Suspect(now, target.ID, hints)
+	} else {
+		j.cfg.Node.Probe(now, target, false)
+	}
+}
+
+// controlCandidates returns the peers that may receive a control probe on behalf of a suspect.
+func (j *Detector) controlCandidates(suspect pki.ID) []*view.Entry {
+	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != suspect && j.suspicion(e.ID) == nil }
+
+	// Active peers are preferred, because calling them needs no handshake.
+	active := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
+	if len(active) == 0 {
+		return lists.Filter(j.cfg.View.Entries(), usable)
+	}
+
+	// Only a member that lists the suspect can refute. In a partial view, few may, but those that reported it do.
+	if s := j.suspicion(suspect); s != nil && j.viewIsFull() {
+		reporters := lists.Filter(active, func(e *view.Entry) bool { return slices.Contains(s.members[:s.reporters], e.ID) })
+		if len(reporters) > 0 {
+			return reporters
+		}
+	}
+	return active
+}
+
+// unanswered returns hints for the suspects that do not answer. It omits a single failed call that
+// no member confirms, which is probably a lost message.
+func (j *Detector) unanswered() (hints []Hint) {
+	for _, s := range j.suspects {
+		if s.failures > 0 && s.failures+s.reporters >= enough && len(hints) < MaxHints {
+			hints = append(hints, s.hint(false))
+		}
+	}
+	return hints
+}
+
+// Heard records an incoming call from a peer.
+func (j *Detector) Heard(now time.Time, from pki.ID) {
+	// After a gap without incoming calls, refutations may have been blocked, so they get more time; see
+	// graceEnd.
+	if now.Sub(j.called) > refuteTime {
+		for _, s := range j.suspects {
+			if s.failures > 0 {
+				s.grace.reopened = now
+			}
+		}
+	}
+	j.called = now
+	j.noteHeard(now)
+	j.SignOfLife(now, j.cfg.View.Get(from), true)
+}
+
+// noteHeard records that a peer was heard, which ends an outage if this node was cut off.
+func (j *Detector) noteHeard(now time.Time) {
+	if j.cutOff { // suspicions formed while this node was cut off are meaningless
+		j.cutOff = false
+		j.outageEnd = now
+		j.suspects = nil
+	}
+	j.heard = now
+	j.failingSince = time.Time{}
+}
+
+// HeardAnswer records a peer's answer to a call that started at begun. A verdict on another peer
+// may have been waiting for that answer; see [Detector.Decide].
+func (j *Detector) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
+	j.noteHeard(now)
+	if e := j.cfg.View.Get(from); e != nil {
+		e.Direct.Answered = now
+	}
+	j.answered(from, begun)
+}
+
+// Decide re-evaluates the suspects whose verdicts were waiting for an answer from another peer.
+func (j *Detector) Decide(now time.Time) {
+	for i := len(j.suspects) - 1; i >= 0; i-- { // backward, because conclude can remove suspects
+		if i < len(j.suspects) && j.suspects[i].failures >= enough && Monitored(j.suspects[i].entry) {
+			j.conclude(now, j.suspects[i])
+		}
+	}
+}
+
+// Slept records that the process was paused past the time when Advance was due, and discards all
+// suspicions. It returns the result of [Detector.Halted].
+func (j *Detector) Slept(due, now time.Time) (halted bool) {
+	if !due.Before(j.outageEnd) { // otherwise, this pause has been noticed before
+		j.overload.add(now, overslept)
+	}
+	j.pauses.note(latest(j.ran, j.heard), due, now)
+	j.outageEnd = now
+	j.answers = [2]answer{}
+	j.suspects = nil
+	return j.Halted(now)
+}
+
+// Halted reports whether the process has recently been paused repeatedly and for most of the time.
+// Such a node is unhealthy and must not report progress.
+func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }

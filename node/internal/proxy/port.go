@@ -17,15 +17,19 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A port is a local listening socket. Its clients are not authenticated: they call as this node.
@@ -197,4 +201,235 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 // logUnknown logs a call that no forward of the port takes.
 func (s *grpcServer) logUnknown(service, method string) {
 	s.calls.LogUnmatched(inflight.Client, inflight.Failure{Service: service, Method: method, Code: codes.Unimplemented})
+}
+
+// A limitedListener accepts the connections that a gate admits. It closes those beyond its slots, so that no client waits
+// in a queue that it cannot see.
+type limitedListener struct {
+	net.Listener
+	gate  *gate
+	slots chan struct{}
+
+	// wrap returns a connection that calls release once, when it is closed.
+	wrap func(conn net.Conn, release func()) net.Conn
+}
+
+// Accept returns the next connection that the gate admits and for which a slot is free. Closing it frees the slot.
+func (l *limitedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		leave := l.gate.admit(conn)
+		if leave == nil { // the gate has reset the connection
+			continue
+		}
+		if !base.TrySend(l.slots, struct{}{}) {
+			leave()
+			_ = conn.Close()
+			continue
+		}
+		return l.wrap(conn, func() {
+			leave()
+			<-l.slots
+		}), nil
+	}
+}
+
+// A clientConn is the connection of a local gRPC client. It reports its open streams and the bytes that it writes to
+// the tracker.
+type clientConn struct {
+	net.Conn
+	load    *inflight.Conn
+	streams *grpcx.OpenStreams
+	blocks  blockMeter
+	release func()
+}
+
+// newClientConn registers a connection with the tracker until it is closed, and calls release then.
+func newClientConn(conn net.Conn, calls *inflight.Tracker, kind inflight.Kind, release func()) *clientConn {
+	c := &clientConn{Conn: conn, load: calls.Open(kind, func() { _ = conn.Close() })}
+	c.streams = grpcx.NewOpenStreams(maxStreams, c.load.SetStreams)
+	c.blocks = blockMeter{claim: calls.NewHeaderClaim(), scanner: grpcx.NewFrameScanner(true)}
+	c.release = sync.OnceFunc(func() {
+		c.blocks.claim.Release()
+		c.load.Closed()
+		release()
+	})
+	return c
+}
+
+// A clientAddr lets a handler find its connection.
+type clientAddr struct {
+	net.Addr
+	conn *clientConn
+}
+
+// clientOf returns the connection on which the call of ctx has arrived.
+func clientOf(ctx context.Context) *clientConn {
+	p, _ := peer.FromContext(ctx)
+	return p.LocalAddr.(clientAddr).conn
+}
+
+func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr(), c} }
+
+func (c *clientConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err := c.blocks.received(b[:n]); err != nil {
+		return 0, err
+	}
+	c.streams.Received(b[:n])
+	return n, err
+}
+
+func (c *clientConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.load.Written(n)
+	c.streams.Sent(b[:n])
+	return n, err
+}
+
+func (c *clientConn) Close() error {
+	defer c.release()
+	return c.Conn.Close()
+}
+
+const watchEvery = time.Second
+
+type servingStatus = grpc_health_v1.HealthCheckResponse_ServingStatus
+
+// onSplitPort reports whether the other services on the port of an auxiliary forward belong to different servers.
+func (f *forward) onSplitPort() bool {
+	up := f.upstreams.Current()
+	return len(up.Filter().Siblings) > 1 && up.Providers().SplitPort() // the first test spares most calls the scan
+}
+
+// health answers a health check from the state of the port's forwards.
+func (s *grpcServer) health(in grpc.ServerStream, method string) error {
+	watch := method == grpc_health_v1.Health_Watch_FullMethodName
+	if !watch && method != grpc_health_v1.Health_Check_FullMethodName {
+		return status.Errorf(codes.Unimplemented, "unknown method %s", inflight.Truncate(method, 300))
+	}
+
+	var request grpc_health_v1.HealthCheckRequest
+	if err := in.RecvMsg(&request); err != nil {
+		return err
+	}
+
+	ticker := time.NewTicker(watchEvery)
+	defer ticker.Stop()
+	// Check sends the status once, and Watch whenever it changes. No status equals -1, so the first is always sent.
+	for lastSent := servingStatus(-1); ; {
+		current := s.serving(in.Context(), request.GetService())
+		if !watch && current == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
+			return status.Error(codes.NotFound, "this port does not forward the service")
+		}
+		if current != lastSent {
+			if err := in.SendMsg(&grpc_health_v1.HealthCheckResponse{Status: current}); err != nil || !watch {
+				return err
+			}
+			lastSent = current
+		}
+
+		select {
+		case <-ticker.C:
+		case <-s.closing.Done():
+			return status.Error(codes.Unavailable, "the forward is closing")
+		case <-in.Context().Done():
+			return status.FromContextError(in.Context().Err()).Err()
+		}
+	}
+}
+
+// serving reports whether a provider of the service is connected. The empty name stands for all the
+// services on the port other than health and reflection, of which a server may lack one version.
+func (s *grpcServer) serving(ctx context.Context, service string) servingStatus {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	result := grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
+	for name, f := range *s.table.Load() {
+		// Skip the forward unless it is the named one, or the name is empty and it is not auxiliary to other services.
+		if service != name && (service != "" || len(f.upstreams.Current().Filter().Siblings) > 0) {
+			continue
+		}
+		if !f.connected(ctx) {
+			return grpc_health_v1.HealthCheckResponse_NOT_SERVING
+		}
+		result = grpc_health_v1.HealthCheckResponse_SERVING
+	}
+	return result
+}
+
+// connected reports whether the forward has a connection to a provider. It connects if necessary, and waits until ctx
+// ends at most.
+func (f *forward) connected(ctx context.Context) bool {
+	up := f.upstreams.Acquire()
+	defer f.upstreams.Release(up)
+	return up.Connect(ctx)
+}
+
+// A portUsage records whether the clients of a gRPC port call the services that it forwards. A forward that is named
+// after an application instead of a service passes every test of its path, and yet gets no call. Health checks and
+// reflection do not count, because tools send those to any port.
+type portUsage struct {
+	matched atomic.Bool // a call was for one of the forwards
+
+	mu      sync.Mutex
+	unknown string               // the service of the latest call that was not, in printable form
+	refused inflight.RecentCalls // those calls
+}
+
+// note records a call to a service, and whether the port forwards that service.
+func (u *portUsage) note(service string, forwarded bool) {
+	switch {
+	case u.matched.Load(), service == "", upstream.Auxiliary(service):
+	case forwarded:
+		u.matched.Store(true)
+	default:
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.unknown = inflight.Printable(service)
+		u.refused.Add(time.Now(), "", codes.Unimplemented)
+	}
+}
+
+// onlyUnknown returns a service that clients have called if they have called none that the port forwards, and otherwise "".
+// It also reports whether there were enough such calls recently to say that most calls fail.
+func (u *portUsage) onlyUnknown() (service string, mostlyErrors bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.matched.Load() || u.unknown == "" {
+		return "", false
+	}
+	return u.unknown, u.refused.Summary(time.Now()).MostlyErrors()
+}
+
+// reconsider forgets the unknown service if a new table of forwards has it.
+func (u *portUsage) reconsider(table map[string]*forward) {
+	if unknown, _ := u.onlyUnknown(); table[unknown] != nil {
+		u.reset()
+	}
+}
+
+// reset forgets all calls.
+func (u *portUsage) reset() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.matched.Store(false)
+	u.unknown, u.refused = "", inflight.RecentCalls{}
+}
+
+// CheckUsage returns a failed check if the port of a forward from [Forwards.Status] has received only calls to services
+// that it does not forward, and otherwise nil. The forward does not remember it as a failure, because any local program
+// can send such a call.
+func (f *Forwards) CheckUsage(rule config.Rule) []health.Check {
+	for _, e := range *f.entries.Load() {
+		unknown, _ := e.port.usage.onlyUnknown()
+		if unknown != "" && e.upstreams.Current().Rule == rule {
+			message := reason.OtherServices.Error() + ", such as " + unknown
+			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Reason: reason.OtherServices, Message: message}}
+		}
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package records
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
@@ -189,4 +190,270 @@ func (t *NominationTable) rehash() {
 		_ = binary.Write(h, binary.BigEndian, n.Version)
 	}
 	t.hash = binary.BigEndian.Uint64(h.Sum(nil))
+}
+
+// Take stores the verified nominations that are newer, come from members that may nominate and fit
+// within the limits. It returns their number.
+func (t *NominationTable) Take(now time.Time, list []SignedNomination) (taken int) {
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
+	for _, n := range list {
+		victim, ok := t.decide(now, n.Nomination)
+		if !ok {
+			t.rememberRefusal(now, n.Nomination)
+			continue
+		}
+		if n, err := t.revokeIfLost(now, n); err == nil { // a token whose revocation cannot be signed is skipped
+			t.take(n, victim)
+			taken++
+		}
+	}
+	t.rehash()
+	return taken
+}
+
+// take drops the nomination of the token victim, if there is one, stores n, and records both changes
+// for saving. The caller must have cloned t.entries, and must update the hash.
+func (t *NominationTable) take(n SignedNomination, victim pki.TokenID) {
+	id := n.TokenID()
+	unsaved := &t.changes
+	if i, ok := t.find(victim); ok {
+		t.entries = slices.Delete(t.entries, i, i+1)
+		t.ids = slices.Delete(t.ids, i, i+1)
+		unsaved.drop = append(unsaved.drop, victim)
+		if t.own(n.Nomination) {
+			t.dropClaims()
+		}
+	}
+	t.set(n)
+	unsaved.put = append(unsaved.put, n)
+	// If n was displaced since the last save, cancel that drop, because the store applies drops last.
+	unsaved.drop = slices.DeleteFunc(unsaved.drop, func(dropped pki.TokenID) bool { return dropped == id })
+}
+
+// decide reports whether to store a nomination. If that requires dropping another one, victim is the
+// ID of its token, and otherwise zero.
+func (t *NominationTable) decide(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
+	own := t.own(n) // after a restore, peers may have a newer version
+	authorized := own || t.mayNominate(n.Nominator)
+	if !authorized || !timely(n, now) {
+		return victim, false
+	}
+
+	// An update needs no capacity.
+	if i, ok := t.find(n.TokenID()); ok {
+		return victim, supersedes(n, t.entries[i].Nomination)
+	}
+
+	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // MaxOfOne is reserved for this node's own
+	nominatorFull := t.count(n.Nominator) >= MaxNominationsOfOne
+	if !nominatorFull && (own || others < MaxNominations-MaxNominationsOfOne) {
+		return victim, true
+	}
+
+	// There is no capacity. An unexpired nomination may displace an expired one of the same
+	// nominator.
+	if victim, ok := t.oldestExpired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
+		return victim, true
+	}
+	if nominatorFull {
+		return victim, false
+	}
+	return t.fairShareVictim(n.Nominator)
+}
+
+// timely reports whether the nomination is neither outdated nor too far in the future.
+func timely(n pki.Nomination, now time.Time) bool {
+	postdated := n.NotBefore > now.Add(pki.MaxTokenLife).Unix()
+	return !outdatedNomination(n.NotAfter, now) && !postdated
+}
+
+// supersedes reports whether n is a newer version of the stored nomination with its token ID. The
+// nominators can differ only if two token IDs collide.
+func supersedes(n, stored pki.Nomination) bool {
+	return stored.Nominator == n.Nominator && stored.Version < n.Version
+}
+
+// mayNominate reports whether this node knows the member, and its chain allows it to nominate.
+func (t *NominationTable) mayNominate(member pki.Key) bool {
+	chain, _ := t.cfg.Member(member.ID()) // the zero chain of an unknown member may not nominate
+	return chain.MayNominate()
+}
+
+func (t *NominationTable) knows(member pki.Key) bool {
+	_, known := t.cfg.Member(member.ID())
+	return known
+}
+
+// count returns the number of nominations of one nominator.
+func (t *NominationTable) count(nominator pki.Key) (n int) {
+	for i := range t.entries {
+		if t.entries[i].Nominator == nominator {
+			n++
+		}
+	}
+	return n
+}
+
+// oldestExpired returns the token of a nominator that expired first, if any has expired, so that a
+// valid one can displace it. Forget is not enough, because it drops nothing on a node that never
+// runs for clockTrust.
+func (t *NominationTable) oldestExpired(now time.Time, nominator pki.Key) (victim pki.TokenID, ok bool) {
+	earliest := now.Unix() + 1
+	for i, n := range t.entries {
+		if n.Nominator == nominator && n.NotAfter < earliest {
+			earliest = n.NotAfter
+			victim = t.ids[i]
+			ok = true
+		}
+	}
+	return victim, ok
+}
+
+// fairShareVictim selects the nomination to drop from a full table for a new one of the given
+// nominator. It prefers those of unknown nominators. Otherwise, it takes one of the nominator with
+// the most nominations, if that has at least two more than the given nominator. Among the
+// candidates, it takes the earliest to expire. A member that issues thousands thus cannot displace
+// the few of another, and every member in a view keeps some.
+func (t *NominationTable) fairShareVictim(nominator pki.Key) (victim pki.TokenID, ok bool) {
+	self := t.cfg.Identity.Key()
+	// A nominator's weight is its number of nominations. That of this node stays 0, which protects
+	// its own.
+	weight := map[pki.Key]int{self: 0}
+	for _, n := range t.entries {
+		_, seen := weight[n.Nominator]
+		switch {
+		case n.Nominator == self:
+		case !seen && !t.knows(n.Nominator):
+			weight[n.Nominator] = MaxNominations // so that unknown nominators go first
+		default:
+			weight[n.Nominator]++
+		}
+	}
+
+	// Find the greatest weight above this threshold, and the earliest expiry for that weight.
+	maxWeight := weight[nominator] + 1
+	earliest := int64(0)
+	for i, n := range t.entries {
+		w := weight[n.Nominator]
+		winsTie := ok && w == maxWeight && n.NotAfter < earliest
+		if w > maxWeight || winsTie {
+			maxWeight = w
+			earliest = n.NotAfter
+			victim = t.ids[i]
+			ok = true
+		}
+	}
+	return victim, ok
+}
+
+const (
+	nominationKeptFor = 24 * time.Hour // after a nomination expires
+	clockTrust        = time.Hour      // how long after a start or a clock change nothing is dropped
+)
+
+// A clock detects changes of the wall clock, so that a wrong time does not drop valid records for
+// good.
+type clock struct {
+	wall              time.Time     // the wall clock at the last reading
+	uptime, changedAt time.Duration // monotonic time since the start, at the last reading and the last change
+}
+
+// steady records a reading of the wall clock and of the monotonic time since the start. It reports
+// whether the two have advanced together, within pki.Tolerance per reading, for at least clockTrust.
+func (c *clock) steady(wall time.Time, uptime time.Duration) bool {
+	jump := wall.Sub(c.wall) - (uptime - c.uptime)
+	if !c.wall.IsZero() && jump.Abs() > pki.Tolerance {
+		c.changedAt = uptime
+	}
+	c.wall, c.uptime = wall, uptime
+	return uptime-c.changedAt >= clockTrust
+}
+
+// outdatedNomination reports whether a nomination's expiry is more than nominationKeptFor ago, so that no member needs it.
+func outdatedNomination(notAfter int64, now time.Time) bool {
+	return now.Add(-nominationKeptFor).Unix() > notAfter
+}
+
+// Forget drops nominations that expired long ago, with their claims. It is called about once a minute.
+func (t *NominationTable) Forget(now time.Time) {
+	// This need not wait for a steady clock, because a refusal that is dropped early costs only one transfer.
+	t.forgetRefusals(now)
+
+	// Round(0) strips the monotonic reading, which leaves the wall clock.
+	if !t.clock.steady(now.Round(0), now.Sub(t.began)) {
+		return
+	}
+	kept := make([]SignedNomination, 0, len(t.entries))
+	keptIDs := make([]pki.TokenID, 0, len(t.ids))
+	for i, n := range t.entries {
+		if outdatedNomination(n.NotAfter, now) {
+			t.changes.drop = append(t.changes.drop, t.ids[i])
+		} else {
+			kept = append(kept, n)
+			keptIDs = append(keptIDs, t.ids[i])
+		}
+	}
+	if len(kept) < len(t.entries) {
+		t.entries, t.ids = kept, keptIDs
+		t.rehash()
+		t.dropClaims()
+	}
+}
+
+// dropClaims forgets the claims on tokens whose nominations are gone.
+func (t *NominationTable) dropClaims() {
+	maps.DeleteFunc(t.claims, func(k claimKey, _ ClaimRecord) bool {
+		_, ok := t.find(k.token)
+		return !ok
+	})
+}
+
+// RevokeOutstanding revokes every token of this node that has uses left, and returns the new
+// records. It is for a table restored from a backup, which may lack later uses and revocations. It
+// first stores the nominations in newer, which come from the state that the backup replaces.
+func (t *NominationTable) RevokeOutstanding(now time.Time, newer []SignedNomination) ([]pki.Nomination, error) {
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
+	for _, n := range newer {
+		if victim, ok := t.decide(now, n.Nomination); ok {
+			t.take(n, victim)
+		}
+	}
+	t.rehash()
+	var revoked []pki.Nomination
+	for _, held := range t.Nominations() {
+		if !t.outstanding(now, held.Nomination) {
+			continue
+		}
+		n := finalRevocation(now, held.Nomination)
+		if err := t.renew(n); err != nil {
+			return nil, fmt.Errorf("revoke token %s: %w", n.TokenID(), err)
+		}
+		revoked = append(revoked, n)
+	}
+	return revoked, nil
+}
+
+// revokeIfLost returns the record to store for a new nomination from a peer: n itself, or its
+// revocation if n is a token of this node that has uses left. A node saves its tokens before it
+// reveals them. A peer can therefore have newer information about one only if this node has lost
+// state, through a restore or with its state file, and may not know all uses of the token.
+func (t *NominationTable) revokeIfLost(now time.Time, n SignedNomination) (SignedNomination, error) {
+	if !t.outstanding(now, n.Nomination) {
+		return n, nil
+	}
+	revoked := finalRevocation(now, n.Nomination)
+	signed, err := revoked.Sign(t.cfg.Identity)
+	return SignedNomination{revoked, signed}, err
+}
+
+// outstanding reports whether n is a token of this node that has uses left.
+func (t *NominationTable) outstanding(now time.Time, n pki.Nomination) bool {
+	return t.own(n) && n.RevokedAt == 0 && n.Used < n.Uses && !outdatedNomination(n.NotAfter, now)
+}
+
+// finalRevocation revokes n with a version above any that peers may hold. They may hold one more
+// version for each remaining use, and the highest version wins.
+func finalRevocation(now time.Time, n pki.Nomination) pki.Nomination {
+	n.Version += uint64(n.Uses - n.Used)
+	return n.Revoked(now)
 }

@@ -1,7 +1,9 @@
 package upstream
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
@@ -274,4 +277,244 @@ func (p *policy) reconcileAsyncLocked() {
 		defer p.calls.Unlock()
 		p.reconcile(false)
 	}()
+}
+
+// A branch is the balancer's state for one peer. Invariants:
+//
+//  1. link and peer change with both of the policy's locks held, so either lock is enough to read
+//     them.
+//  2. generation is guarded by policy.calls, and provider, drains, outcomes, picker, err and causedSearch by policy.mu.
+//  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
+type branch struct {
+	policy     *policy
+	peer       peer
+	generation int
+	link       *link
+
+	provider balance.Provider
+	drains   int                  // see CountDrains
+	outcomes inflight.RecentCalls // for reports; it does not affect balancing
+	picker   balancer.Picker      // of the link's pick_first
+	err      error                // why the connection failed
+
+	causedSearch time.Time // see refusalPause
+}
+
+// setState records the state and the picker of the connection, and why it failed if it is down. The caller holds
+// policy.mu.
+func (b *branch) setState(s balancer.State) {
+	state := balance.Down
+	if i := slices.Index(grpcStates[:], s.ConnectivityState); i >= 0 {
+		state = balance.State(i)
+	}
+	b.provider.SetState(time.Now(), state)
+	b.picker, b.err = s.Picker, nil
+	if state == balance.Down && s.Picker != nil {
+		// After a failure, pick_first reveals the connection error only through its picker.
+		_, b.err = s.Picker.Pick(balancer.PickInfo{Ctx: context.Background()})
+	}
+}
+
+// Observe implements [inflight.PeerObserver].
+func (b *branch) Observe(tunnelMethod string, e inflight.Event) {
+	now := time.Now()
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.policy.rules.Observe(now, &b.provider, tunnelMethod, e.Begins, providerFault(e.Code))
+	if e.Ends {
+		b.outcomes.Add(now, inflight.OtherMethods, e.Code)
+	}
+}
+
+// recentErrors describes the peer's errors for a report. The caller holds policy.mu.
+func (b *branch) recentErrors(now time.Time) balance.Errors {
+	recent := b.outcomes.Summary(now)
+	report := balance.Errors{Rate: recent.ErrorRate(), Mostly: recent.MostlyErrors()}
+	for _, c := range recent.Commonest {
+		report.Commonest = append(report.Commonest, balance.ErrorCount{Method: c.Method, Code: c.Code.String(), Calls: c.Calls})
+	}
+	return report
+}
+
+// Responded implements [inflight.PeerObserver].
+func (b *branch) Responded() {
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.provider.Restore()
+}
+
+// Service implements inflight.DrainWatcher and patience.Owner.
+func (b *branch) Service() string { return b.policy.service }
+
+// CountDrains implements inflight.DrainWatcher.
+func (b *branch) CountDrains(delta int) {
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.drains += delta
+	b.provider.Draining = b.drains > 0
+	b.policy.reconcileAsyncLocked() // makes waiting calls pick again
+}
+
+// connect creates a connection, or reconnects an idle one.
+func (b *branch) connect() {
+	if b.link != nil {
+		b.link.pickFirst.ExitIdle()
+		return
+	}
+	lease, err := b.policy.source.Lend(b.peer.ID, b.peer.addresses, b.reconnect)
+	if err != nil {
+		b.policy.mu.Lock()
+		b.setState(balancer.State{ConnectivityState: connectivity.TransientFailure})
+		b.err = err
+		b.policy.mu.Unlock()
+		return
+	}
+	l := newLink(b, lease)
+	b.policy.mu.Lock()
+	b.link = l
+	b.policy.mu.Unlock()
+	b.dial()
+}
+
+// dial passes the peer's paths to the link, as the node's pool arranges them.
+func (b *branch) dial() {
+	t := b.peer
+	t.addresses = b.link.lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
+	b.link.dial(t.endpoints(inflight.Endpoint{Generation: b.generation, Owner: b.owner(), Drains: b}))
+}
+
+// update applies the peer's entry in a new query order, and redials if its addresses changed.
+func (b *branch) update(t peer) {
+	addressesChanged := !slices.Equal(t.addresses, b.peer.addresses)
+	b.policy.mu.Lock()
+	b.peer = t
+	if b.link == nil && b.provider.State() == balance.Down { // the pool may have a free slot now
+		b.setState(balancer.State{ConnectivityState: connectivity.Idle})
+	}
+	b.policy.mu.Unlock()
+	if b.link != nil && addressesChanged {
+		b.dial()
+	}
+}
+
+// reconnect replaces the connection with one that uses the current certificates. It does not block.
+// Calls in flight finish on the old connection.
+func (b *branch) reconnect() {
+	go func() {
+		b.policy.calls.Lock()
+		defer b.policy.calls.Unlock()
+		if b.link != nil {
+			b.generation++
+			b.dial()
+		}
+	}()
+}
+
+// forgetFailure closes the connection unless it is ready. It is called when the peer has returned to the query order,
+// so that the next call dials at once instead of waiting for a failed or hanging attempt.
+func (b *branch) forgetFailure() {
+	b.policy.mu.Lock()
+	ready := b.provider.State() == balance.Ready
+	b.policy.mu.Unlock()
+	if !ready {
+		b.disconnect()
+	}
+}
+
+// disconnect closes the connection, if there is one.
+func (b *branch) disconnect() {
+	l := b.link
+	if l == nil {
+		return
+	}
+	b.policy.mu.Lock()
+	b.link = nil
+	b.setState(balancer.State{ConnectivityState: connectivity.Idle})
+	b.policy.mu.Unlock()
+	l.close()
+}
+
+// refusalPause is the least time between the searches that one provider causes by failing calls while it looks healthy.
+const refusalPause = 15 * time.Second
+
+// A replacement is the state of a policy's searches for a provider beyond the view. Each loss of the last provider causes
+// one search, so the calls to a service that stays without providers do not wait.
+//
+// The policy detects the loss, because it learns of a drain or a closed connection seconds before the view does.
+type replacement struct {
+	request        func()    // asks the resolver for a search, without blocking
+	started, ended int       // searches
+	since          time.Time // when the last one started
+	armed          bool      // a provider could take calls since the last search started
+}
+
+func (r *replacement) running() bool { return r.started > r.ended }
+
+// offers reports whether the provider is in the query order, healthy, reachable and not draining. The caller holds
+// policy.mu.
+func (b *branch) offers() bool {
+	return b.provider.Usable() && !b.provider.Draining && !b.policy.doubt.LastResort
+}
+
+// seekReplacement starts a search if the last provider has just been lost, not counting those that have refused a call.
+// It reports whether none is left and a search is running. The caller holds p.mu.
+func (p *policy) seekReplacement(now time.Time, refused []pki.ID) bool {
+	if p.source == nil || !p.source.Partial() {
+		return false
+	}
+
+	r := &p.replacement
+	left := false
+	for _, b := range p.order {
+		if b.offers() && !b.provider.Ejected() && !slices.Contains(refused, b.peer.ID) {
+			left = true
+			r.armed = r.armed || now.Sub(b.causedSearch) >= refusalPause
+			if r.armed {
+				break
+			}
+		}
+	}
+	if left {
+		return false
+	}
+
+	if r.armed && !r.running() {
+		for _, b := range p.order {
+			if b.offers() {
+				b.causedSearch = now
+			}
+		}
+		r.armed = false
+		r.started++
+		r.since = now
+		r.request()
+	}
+	return r.running()
+}
+
+// awaitsReplacement reports whether a call must wait for a search. The wait ends before the call's deadline, so that the
+// caller gets the reason instead of a timeout. The caller holds p.mu.
+func (p *policy) awaitsReplacement(ctx context.Context, now time.Time, c *call) bool {
+	var refused []pki.ID
+	if c.attempt != nil {
+		refused = c.attempt.Refused
+	}
+	if !p.seekReplacement(now, refused) {
+		return false
+	}
+
+	until := patience.HoldUntil(p.replacement.since, inflight.Deadline(ctx))
+	if !now.Before(until) {
+		return false
+	}
+	p.wakeAt(until)
+	return true
+}
+
+// retryAfterSearch lets a call that its last provider has refused be repeated, if a search may find another. The caller
+// holds p.mu.
+func (p *policy) retryAfterSearch(now time.Time, a *inflight.Attempt, refusing pki.ID) {
+	if p.seekReplacement(now, append(slices.Clip(a.Refused), refusing)) {
+		a.More.Store(true)
+	}
 }

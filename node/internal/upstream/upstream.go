@@ -12,10 +12,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -182,4 +184,208 @@ func (u *Upstream) Fallback() string {
 		}
 	}
 	return ""
+}
+
+// A Holder holds the current upstream of a forward, and closes each earlier one after its last call.
+type Holder struct {
+	mu  sync.Mutex
+	now *Upstream
+}
+
+// Current returns the current upstream, which may be closed at any time.
+func (h *Holder) Current() *Upstream {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.now
+}
+
+// Acquire returns the current upstream, which stays open until the caller releases it.
+func (h *Holder) Acquire() *Upstream {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.now.users.Add(1)
+	return h.now
+}
+
+// Release undoes Acquire. It closes an upstream that has been replaced and has no users left.
+func (h *Holder) Release(u *Upstream) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	remaining := u.users.Add(-1)
+	if remaining == 0 && u != h.now {
+		go u.Close() // in a goroutine, because it waits for the resolver, which may be waiting for the caller
+	}
+}
+
+// Set makes u current, unless it has the same settings as the current one.
+func (h *Holder) Set(u *Upstream) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	old := h.now
+	if old != nil && old.Rule == u.Rule && old.filter.Equal(u.filter) {
+		return
+	}
+	if old != nil {
+		old.replaced.Store(true)
+		old.drain()
+	}
+	h.now = u
+	if old != nil && old.users.Load() == 0 {
+		go old.Close()
+	}
+}
+
+// A Selection describes one load-balanced connection.
+type Selection struct {
+	Target   string // as for [ParseTarget]
+	Filter   Filter
+	Searches []Search // what to look for in a network larger than the view
+	Use      Use
+	WithSelf bool // the node's own routes count as providers
+
+	// Handshake, if not nil, must accept each provider as it appears in its handshake, for as long as the
+	// connection lasts.
+	Handshake func(allow.Member) error
+}
+
+// A Use is what a connection to providers carries. It decides how long calls wait for a silent provider.
+type Use uint8
+
+// The uses.
+const (
+	ForTest    Use = iota // a test of the path
+	ForCalls              // the calls of a gRPC forward
+	ForTunnels            // the tunnels of a TCP forward, or of g2g connect
+	ForProgram            // the tunnels of the program that embeds the node
+)
+
+// selection describes a connection to the upstream's providers.
+func (u *Upstream) selection(use Use) Selection {
+	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: IncludesSelf(u.Rule)}
+	if len(u.filter.Allow.Roles()) > 0 {
+		s.Handshake = func(m allow.Member) error {
+			if u.replaced.Load() { // the new list decides about the remaining calls
+				return nil
+			}
+			return u.filter.Allow.Check(m)
+		}
+	}
+	return s
+}
+
+// target returns the gRPC target of the service, with its tag filter and balancing strategy.
+func (u *Upstream) target() string {
+	target := Scheme + ":///" + u.Service
+	switch {
+	case u.Pick == "":
+		return target
+	case strings.Contains(u.Service, "?"):
+		return target + "&pick=" + u.Pick
+	}
+	return target + "?pick=" + u.Pick
+}
+
+// maxCachedServices limits the balancers that a rule for every service keeps between requests, because clients choose the
+// names. A balancer closes its connections by itself after a minute without requests.
+const maxCachedServices = 128
+
+// ForService is like Narrow, but the tunnels to a service share the result. After its last release, that is closed unless keep
+// is set, so that a failed connection does not delay the next attempt, and unknown names take no space.
+func (u *Upstream) ForService(service string) (narrowed *Upstream, release func(keep bool)) {
+	return u.services.acquire(service, func() *Upstream { return u.Narrow(service, Member{}) })
+}
+
+// ForMember is like ForService for the service of u at one member. Unlike a [SharedConn], its connection carries no other
+// service, so a route can hold its sessions.
+func (u *Upstream) ForMember(id pki.ID) (narrowed *Upstream, release func(keep bool)) {
+	return u.services.acquire(id.String(), func() *Upstream {
+		member := u.Narrow(u.Name(), Member{})
+		member.filter.Peer = id
+		member.filter.Unadvertised = true
+		return member
+	})
+}
+
+// Borrow lets a test of u use the open connection that a proxy's rule on the same port has for u's service, if any.
+func (u *Upstream) Borrow(from *Upstream) {
+	if cached := from.services.lookup(u.Name()); cached != nil && cached.Address == u.Address {
+		u.lent = cached.openConn()
+	}
+}
+
+// A serviceCache holds an upstream for each service that clients have reached through a rule for every service, or
+// for each member that they have reached through a forward on members:PORT.
+type serviceCache struct {
+	mu      sync.Mutex
+	entries map[string]*cachedService
+}
+
+type cachedService struct {
+	*Upstream
+	tunnels  int
+	lastUsed time.Time
+}
+
+// acquire returns the upstream for a service, and creates it if necessary.
+func (c *serviceCache) acquire(service string, create func() *Upstream) (u *Upstream, release func(keep bool)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.entries[service]
+	if entry == nil {
+		if c.entries == nil {
+			c.entries = map[string]*cachedService{}
+		}
+		entry = &cachedService{Upstream: create()}
+		c.entries[service] = entry
+	}
+	entry.tunnels++
+	return entry.Upstream, func(keep bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		entry.tunnels--
+		entry.lastUsed = time.Now()
+		if entry.tunnels == 0 && !keep {
+			c.remove(service)
+		}
+		if len(c.entries) > maxCachedServices { // the rule's limit on tunnels bounds the entries in use
+			c.remove(c.leastRecentlyUsed())
+		}
+	}
+}
+
+// lookup returns the upstream of a service, or nil if it has none.
+func (c *serviceCache) lookup(service string) *Upstream {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if entry := c.entries[service]; entry != nil {
+		return entry.Upstream
+	}
+	return nil
+}
+
+// leastRecentlyUsed returns the service that has had no tunnel for longest, or "". The caller holds the lock.
+func (c *serviceCache) leastRecentlyUsed() (oldest string) {
+	for service, entry := range c.entries {
+		if entry.tunnels == 0 && (oldest == "" || entry.lastUsed.Before(c.entries[oldest].lastUsed)) {
+			oldest = service
+		}
+	}
+	return oldest
+}
+
+// remove closes the upstream of a service, if it has one. The caller holds the lock.
+func (c *serviceCache) remove(service string) {
+	if entry := c.entries[service]; entry != nil {
+		delete(c.entries, service)
+		go entry.Close() // in a goroutine, because it waits for the resolver
+	}
+}
+
+// close closes all upstreams.
+func (c *serviceCache) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for service := range c.entries {
+		c.remove(service)
+	}
 }
