@@ -59,10 +59,10 @@ var stoppableMethods = map[string]func(context.Context, *testNode) error{
 		_, _, err := n.Nominate(ctx, node.NominateRequest{})
 		return err
 	},
-	"Revoke":  func(ctx context.Context, n *testNode) error { _, err := n.Revoke(ctx, "x"); return err },
-	"Peers":   func(ctx context.Context, n *testNode) error { _, err := n.Peers(ctx); return err },
+	"Revoke":   func(ctx context.Context, n *testNode) error { _, err := n.Revoke(ctx, "x"); return err },
+	"Peers":    func(ctx context.Context, n *testNode) error { _, err := n.Peers(ctx); return err },
 	"Snapshot": func(ctx context.Context, n *testNode) error { _, err := n.Snapshot(ctx); return err },
-	"Ping":    func(ctx context.Context, n *testNode) error { return n.Ping(ctx, n.ID(), 1, nil) },
+	"Ping":     func(ctx context.Context, n *testNode) error { return n.Ping(ctx, n.ID(), 1, nil) },
 	"PublishSummary": func(ctx context.Context, n *testNode) error {
 		_, err := n.PublishSummary(ctx, node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1})
 		return err
