@@ -246,7 +246,7 @@ func TestFloodOfRevocationRecords(t *testing.T) {
 			var count, sentBytes, batches int
 			for ; count < records.MaxRevocations*5/4 && sentBytes < records.MaxRevocationBytes*5/4; batches++ {
 				var batch []records.SignedRevocation
-				for size := 0; size < records.MaxRevocationBatchBytes*9/10; count++ {
+				for size := 0; size < records.MaxBatchBytes*9/10; count++ {
 					s := rogue.signRevocation(pki.Revocation{Node: unknownID(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, keptPerRecord)})
 					batch = append(batch, s)
 					size += s.Size()

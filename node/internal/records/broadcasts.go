@@ -16,10 +16,9 @@ import (
 
 // Limits of a [BroadcastTable] and of the messages that carry its broadcasts.
 const (
-	BroadcastLife          = 10 * time.Minute // how long members that join or return still get a broadcast
-	MaxBroadcasts          = 1024             // unexpired broadcasts
-	MaxBroadcastsOfOne     = 32               // of one sender
-	MaxBroadcastBatchBytes = MaxBatchBytes    // per message
+	BroadcastLife      = 10 * time.Minute // how long members that join or return still get a broadcast
+	MaxBroadcasts      = 1024             // unexpired broadcasts
+	MaxBroadcastsOfOne = 32               // of one sender
 
 	remembered = BroadcastLife + 2*pki.Tolerance // how long a BroadcastID is kept: until it has expired by every clock
 	maxHeard   = 4 * MaxBroadcastsOfOne          // IDs kept per sender; one that obeys MaxBroadcastsOfOne needs fewer, whatever its clock

@@ -16,10 +16,9 @@ import (
 
 // Limits of a [RevocationTable] and of the messages that carry its records.
 const (
-	MaxRevocations          = 2048
-	MaxRevocationBytes      = 4 << 20             // total size of the records
-	MaxRevocationBatchBytes = MaxBatchBytes       // per message
-	revocationKeptFor       = 30 * 24 * time.Hour // after a record expires, to outlast any clock error
+	MaxRevocations     = 2048
+	MaxRevocationBytes = 4 << 20             // total size of the records
+	revocationKeptFor  = 30 * 24 * time.Hour // after a record expires, to outlast any clock error
 )
 
 // SignedRevocation is a revocation record with its signed envelope and its signer's chain.

@@ -115,8 +115,8 @@ func TestSizeCoversPayloadSignatureAndChain(t *testing.T) {
 	for s := revocationRoot; ; s = s.admit(fmt.Sprint("depth ", s.chain.Depth())) {
 		record := s.flood(1, pki.MaxKept)[0]
 		content := len(record.Payload()) + len(record.Signer) + pki.SignatureSize + len(s.chain.Bytes())
-		if size := record.Size(); size < content || size > MaxRevocationBatchBytes {
-			t.Errorf("depth %d: Size() = %d, want %d to %d", s.chain.Depth(), size, content, MaxRevocationBatchBytes)
+		if size := record.Size(); size < content || size > MaxBatchBytes {
+			t.Errorf("depth %d: Size() = %d, want %d to %d", s.chain.Depth(), size, content, MaxBatchBytes)
 		}
 		if s.chain.NominateError() != nil {
 			return

@@ -147,8 +147,8 @@ func TestMissingReplicatesInBoundedBatches(t *testing.T) {
 	}
 	for to.Hash() != from.Hash() {
 		batch := from.Missing(to.Hashes(), random)
-		if size := sizeOf(batch); size == 0 || size > MaxRevocationBatchBytes {
-			t.Fatalf("batch has %d bytes, want 1 to %d", size, MaxRevocationBatchBytes)
+		if size := sizeOf(batch); size == 0 || size > MaxBatchBytes {
+			t.Fatalf("batch has %d bytes, want 1 to %d", size, MaxBatchBytes)
 		}
 		if taken := to.Take(revocationNow, batch); len(taken) != len(batch) {
 			t.Fatalf("only %d of %d records were new to the peer", len(taken), len(batch))

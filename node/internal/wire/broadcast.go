@@ -13,7 +13,7 @@ import (
 )
 
 // maxBroadcasts limits the broadcasts in one message. Each has more than 200 bytes.
-const maxBroadcasts = records.MaxBroadcastBatchBytes / 200
+const maxBroadcasts = records.MaxBatchBytes / 200
 
 // broadcasts verifies a list of broadcasts, which must be signed by members.
 func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]records.SignedBroadcast, error) {

@@ -11,7 +11,7 @@ import (
 )
 
 // maxRevocations limits the revocation records in one message. Each has a Size of more than 160 bytes.
-const maxRevocations = records.MaxRevocationBatchBytes / 160
+const maxRevocations = records.MaxBatchBytes / 160
 
 // revocations verifies a list of revocation records. Each must be signed by the founder key or by a
 // member that may nominate, so that others cannot fill the table.

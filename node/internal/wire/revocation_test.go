@@ -71,7 +71,7 @@ func TestUnauthorizedRevocationRecordsAreRefused(t *testing.T) {
 func TestTooManyRevocationRecords(t *testing.T) {
 	nw := newNetwork()
 	// Two records for every 200 bytes of a batch exceed maxRevocations, which allows one for every 160.
-	many := slices.Repeat(nw.revocations(), records.MaxRevocationBatchBytes/200)
+	many := slices.Repeat(nw.revocations(), records.MaxBatchBytes/200)
 	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Revocations: many}})); err == nil {
 		t.Errorf("a push with %d revocation records was accepted", len(many))
 	}
