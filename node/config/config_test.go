@@ -47,7 +47,7 @@ func TestKeys(t *testing.T) {
 			}
 			seen[id] = true
 		}
-		if k.Rule == "" || k.Doc == "" || k.Type == "" || k.field == nil || k.check == nil {
+		if k.Rule == "" || k.Doc == "" || k.Type == "" || k.field == nil || (k.check == nil) != (k.Type == Switch) {
 			t.Errorf("%s: the key lacks a rule, doc, type, field or check", k.Path)
 		}
 		// Exactly the durations have a unit, the lists a maximum length, and the rules and handlers tables.

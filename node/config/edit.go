@@ -19,7 +19,7 @@ type Edit struct {
 
 	// tables returns the keys of each table before and after the edit. A nil in after deletes that
 	// table, and any beyond the length of before are appended. It is set by EditRules and EditHandler.
-	tables func(Config) (before, after [][]tableKey)
+	tables func(Config) (before, after [][]tableLine)
 }
 
 // Set returns an edit that sets the key with the given dotted name. A list takes several values,
@@ -54,7 +54,7 @@ func Unset(path string) (Edit, error) {
 	k, ok := lookUp(path)
 	switch {
 	case !ok:
-		return Edit{}, errors.New("unknown key " + quoted(path) + suggestion(path, paths()))
+		return Edit{}, errors.New(unknownKey(path, paths()))
 	case k.Type == Rules:
 		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g %[1]s add and g2g %[1]s remove", path)
 	case k.isTables():
@@ -126,7 +126,7 @@ func (e Edit) assignment(key string) string {
 	if e.unset {
 		return ""
 	}
-	return key + " = " + e.key.literal(e.texts)
+	return key + " = " + e.key.Type.literal(e.texts)
 }
 
 // replace changes s to assignment, or removes it if that is empty. It keeps all comments.

@@ -7,36 +7,6 @@ import (
 	"strings"
 )
 
-// A RuleKind is the name of a list of proxy rules in g2g.toml.
-type RuleKind string
-
-// The kinds of proxy rules.
-const (
-	Route   RuleKind = "route"
-	Forward RuleKind = "forward"
-)
-
-// Rules returns c.Routes or c.Forwards.
-func (c Config) Rules(kind RuleKind) []Rule {
-	if kind == Route {
-		return c.Routes
-	}
-	return c.Forwards
-}
-
-// Check returns p with its address in canonical form, or an error if p is not a valid rule.
-func (kind RuleKind) Check(p Rule) (Rule, error) {
-	k, ok := lookUp(string(kind))
-	if !ok || k.Type != Rules {
-		return Rule{}, fmt.Errorf("unknown kind of rule %q", kind)
-	}
-	p = p.clean(k)
-	if reason := k.check(p.text()); reason != "" {
-		return Rule{}, errors.New(reason)
-	}
-	return p, nil
-}
-
 // EditRules returns an edit that deletes the tables for which remove returns true, and then appends
 // a table for each of the given rules. A rule that replaces one for the same service instead changes
 // that table in place, and keeps its comments.
@@ -53,19 +23,20 @@ func EditRules(kind RuleKind, remove func(Rule) bool, add ...Rule) (Edit, error)
 		return Edit{}, errors.New("edit rules: invalid kind or missing remove function")
 	}
 
-	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
+	return Edit{key: k, tables: func(c Config) (before, after [][]tableLine) {
 		replaced, appended := successors(c.Rules(kind), remove, add)
 		for i, old := range c.Rules(kind) {
-			before, after = append(before, old.keys(k)), append(after, nil)
+			before = append(before, kind.lines(old))
+			after = append(after, nil)
 			if p, ok := replaced[i]; ok {
-				after[i] = p.keys(k)
+				after[i] = kind.lines(p)
 			} else if !remove(old) {
 				after[i] = before[i]
 			}
 		}
 
 		for _, p := range appended {
-			after = append(after, p.keys(k))
+			after = append(after, kind.lines(p))
 		}
 		return before, after
 	}}, nil
@@ -74,15 +45,15 @@ func EditRules(kind RuleKind, remove func(Rule) bool, add ...Rule) (Edit, error)
 // EditHandler returns an edit that changes the [[on]] table with index i to h and keeps its comments,
 // or deletes it if h is nil. If there is no such table, the edit appends h.
 func EditHandler(i int, h *Handler) (Edit, error) {
-	var keys []tableKey
+	var keys []tableLine
 	if h != nil {
-		if reason := checkHandler(h.text()); reason != "" {
+		if reason := h.check().reason; reason != "" {
 			return Edit{}, errors.New(reason)
 		}
-		keys = h.keys()
+		keys = linesOf(h.keys())
 	}
 	k, _ := lookUp("on")
-	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
+	return Edit{key: k, tables: func(c Config) (before, after [][]tableLine) {
 		before = k.tables(c)
 		after = slices.Clone(before)
 		if i >= 0 && i < len(after) {
@@ -108,21 +79,18 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 
 	before, after := e.tables(layer.Apply(Config{}))
 	tableIndex := len(before)
-	nextHeader := len(o) // the index in o of the following table's header
 	// Edit from the end, so that the offsets of the earlier statements stay valid.
-	for i, s := range slices.Backward(o) {
-		if !s.header {
+	for _, s := range slices.Backward(o) {
+		if !s.header || s.table != e.key.Path {
 			continue
 		}
-		if s.table == e.key.Path {
-			tableIndex--
-			if after[tableIndex] == nil {
-				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[nextHeader-1].end))
-			} else if !slices.Equal(before[tableIndex], after[tableIndex]) {
-				data = rewriteTable(data, o[i+1:nextHeader], before[tableIndex], after[tableIndex])
-			}
+		tableIndex--
+		keys := s.value.keys // not empty, because Parse has found the required ones
+		if after[tableIndex] == nil {
+			data = deleteLines(data, lineStart(data, s.start), nextLine(data, keys[len(keys)-1].end))
+		} else if !slices.Equal(before[tableIndex], after[tableIndex]) {
+			data = rewriteTable(data, keys, before[tableIndex], after[tableIndex])
 		}
-		nextHeader = i
 	}
 
 	for _, keys := range after[len(before):] {
@@ -150,9 +118,9 @@ func successors(rules []Rule, remove func(Rule) bool, add []Rule) (replaced map[
 
 // rewriteTable changes the statements of a table from the keys in before to those in after. It leaves the lines of
 // unchanged keys as they are, and adds new keys at the end. A new "allow" key takes the place of a "from" key.
-func rewriteTable(data []byte, statements outline, before, after []tableKey) []byte {
-	assignment := func(keys []tableKey, name string) string {
-		if i := slices.IndexFunc(keys, func(k tableKey) bool { return k.name == name }); i >= 0 {
+func rewriteTable(data []byte, statements outline, before, after []tableLine) []byte {
+	assignment := func(keys []tableLine, name string) string {
+		if i := slices.IndexFunc(keys, func(k tableLine) bool { return k.name == name }); i >= 0 {
 			return name + " = " + keys[i].text
 		}
 		return ""

@@ -59,7 +59,7 @@ func environmentLayer(getenv func(string) string) (l Layer, errs []error) {
 			continue
 		}
 		origin := "environment " + name
-		if err := l.set(k.preferred(), setting{texts: k.foldNames(splitList(k, text)), origin: origin}); err != nil {
+		if err := l.set(k.preferred(), k.foldNames(splitList(k, text)), source{origin: origin}); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", origin, err))
 		}
 	}

@@ -74,6 +74,26 @@ const (
 	failureOutputKey = "failure_output"
 )
 
+// keys returns the keys of an [[on]] table, bound to the fields of h, in the order in which they are written.
+func (h *Handler) keys() []tableKey {
+	return []tableKey{
+		{name: eventKey, field: &h.Event},
+		{name: runKey, field: &h.Run},
+		{name: timeoutKey, field: (*runTimeout)(&h.Timeout)},
+		{name: fromKey, field: (*idList)(&h.From)},
+		{name: allowKey, field: &h.Allow},
+		{name: failureOutputKey, field: &h.FailureOutput},
+	}
+}
+
+// clone returns a copy of h that shares no memory. An empty From stays distinct from a nil one.
+func (h Handler) clone() Handler {
+	h.Event = slices.Clone(h.Event)
+	h.Run = slices.Clone(h.Run)
+	h.From = slices.Clone(h.From)
+	return h
+}
+
 const (
 	handlerTimeout = 30 * time.Second
 	broadcastKind  = "broadcast"
@@ -177,59 +197,51 @@ func parseHandler(text string) (Handler, error) {
 	return h, nil
 }
 
-// checkHandler returns why the text form of a handler is invalid, or "" if it is valid.
-func checkHandler(text string) string {
-	h, err := parseHandler(text)
-	if err != nil {
-		return err.Error() // cannot happen: texts come from a Handler
-	}
-
+// check returns why h is invalid, if it is.
+func (h Handler) check() problem {
 	if len(h.Event) == 0 {
-		return "the event list is empty"
+		return problem{eventKey, "the event list is empty"}
 	}
 	for i, event := range h.Event {
 		if slices.Contains(h.Event[:i], event) {
-			return quoted(event) + " is listed twice"
+			return problem{eventKey, quoted(event) + " is listed twice"}
 		}
 		if reason := checkEvent(event); reason != "" {
-			return reason
+			return problem{eventKey, reason}
 		}
 	}
 
-	if len(h.Run) == 0 || !filepath.IsAbs(h.Run[0]) {
-		return "run must start with an absolute path"
-	}
-	if slices.ContainsFunc(h.Run, func(word string) bool { return strings.Contains(word, "\x00") }) {
-		return "run must not contain a NUL byte"
-	}
-
-	if h.Timeout < time.Second || h.Timeout > time.Hour {
-		return "timeout must be between 1s and 1h"
-	}
-	if h.FailureOutput && len(h.Queries()) == 0 {
-		return failureOutputKey + " applies only to query handlers"
+	switch {
+	case len(h.Run) == 0 || !filepath.IsAbs(h.Run[0]):
+		return problem{runKey, "run must start with an absolute path"}
+	case slices.ContainsFunc(h.Run, func(word string) bool { return strings.Contains(word, "\x00") }):
+		return problem{runKey, "run must not contain a NUL byte"}
+	case h.Timeout < time.Second || h.Timeout > time.Hour:
+		return problem{timeoutKey, "timeout must be between 1s and 1h"}
+	case h.FailureOutput && len(h.Queries()) == 0:
+		return problem{eventKey, failureOutputKey + " applies only to query handlers"}
 	}
 	return h.checkList()
 }
 
-// checkList returns why the from or allow list is invalid, or "" if it is valid.
-func (h Handler) checkList() string {
+// checkList returns why the from or allow list is invalid, if it is.
+func (h Handler) checkList() problem {
 	const fix = `; "g2g peers -o json" shows IDs, and "g2g handler add --allow" accepts names`
 	if h.From != nil && h.Allow.IsSet() {
-		return "from and allow cannot be combined; keep only allow"
+		return problem{fromKey, "from and allow cannot be combined; keep only allow"}
 	}
 	for _, id := range h.From {
 		if strings.HasPrefix(id, allow.RolePrefix) {
-			return "from takes only node IDs; to use " + quoted(id) + ", rename from to allow"
+			return problem{fromKey, "from takes only node IDs; to use " + quoted(id) + ", rename from to allow"}
 		}
 		if _, err := pki.ParseID(id); err != nil {
-			return "from entry " + quoted(id) + " is not a full node ID" + fix
+			return problem{fromKey, "from entry " + quoted(id) + " is not a full node ID" + fix}
 		}
 	}
 	if err := h.Allow.Validate(); err != nil {
-		return err.Error() + fix
+		return problem{allowKey, err.Error() + fix}
 	}
-	return ""
+	return problem{}
 }
 
 // checkEvent returns why an entry of an event list is invalid, or "" if it is valid.

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -31,6 +30,12 @@ const (
 	Handlers  Type = "tables [[on]]"  // event=path items in an environment variable
 )
 
+// stringList is the type of the lists within a table.
+const stringList Type = "list of strings"
+
+// isStrings reports whether t is a list of strings.
+func (t Type) isStrings() bool { return t == Addresses || t == Tags || t == Members || t == stringList }
+
 // A Key describes one setting: its names, type, default and valid values. The file parser,
 // environment variables, flags, help topics and docs/reference/config.md are all derived from [Keys].
 type Key struct {
@@ -44,12 +49,13 @@ type Key struct {
 	Doc     string // description of the setting and its trade-offs
 	Live    bool   // whether a change takes effect on reload rather than on restart
 
-	field func(*Config) any   // *string, *[]string, *[]Rule, *[]Handler, *bool, *int, *Bytes or *time.Duration
-	check func(string) string // returns why one value breaks Rule, or ""
-	most  int                 // maximum number of list entries
-	// required and optional are the keys of each table in a list of tables.
-	required, optional []string
-	cross              func(Key, Config) []violation // checks against other settings; called only if each is valid by itself
+	field func(*Config) any // *string, *[]string, *[]Rule, *[]Handler, *bool, *int, *Bytes or *time.Duration
+	most  int               // maximum number of list entries
+
+	// check is a function that takes the value, or one entry of a list. It returns why that breaks Rule: a string, or for a
+	// table, a problem. A Switch has none.
+	check any
+	cross func(Key, Config) []violation // checks against other settings; called only if each is valid by itself
 
 	renamed  string // the new path, if the setting has one
 	original string // the original path, if Path is the new one
@@ -170,7 +176,7 @@ var table = []Key{
 			"failures when there are five or fewer nodes, or when a fifth of the nodes stop at the same time. " +
 			"It also occasionally marks healthy peers as late. Enable this setting only to compare the basic " +
 			"rule with the default detector.",
-		field: func(c *Config) any { return &c.Stale.Strict }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Stale.Strict },
 	},
 	{
 		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h",
@@ -202,7 +208,7 @@ var table = []Key{
 		Doc: "If true, the node does not shuffle the peers within each latency group. It sorts them by when they " +
 			"were added to the group, newest first. As a result, nodes with the same latency groups tend to " +
 			"query the same peers first.",
-		field: func(c *Config) any { return &c.Order.Strict }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Order.Strict },
 	},
 	{
 		Path: "leaf.life", Type: Duration, Rule: "1m to 720h",
@@ -249,7 +255,7 @@ var table = []Key{
 			"changes and leave, omits client-mode members, and passes IP addresses instead of DNS names. Handlers " +
 			"inherit SERF_* variables, query answers include standard error, and broadcasts that were sent before " +
 			"the node joined run no handlers.",
-		field: func(c *Config) any { return &c.Handlers.Serf }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Handlers.Serf },
 	},
 	{
 		Path: "proxy.max_message", Type: Amount, Rule: "64KiB to 256MiB, or 0 for the default",
@@ -277,19 +283,19 @@ var table = []Key{
 		Doc: "Whether forwards and \"g2g connect\" outlast an outage when no other provider could take their calls. Open " +
 			"calls and tunnels then continue by any path that is found within 70 s, and new ones wait up to 10 s for the provider. " +
 			"If false, they fail as soon as their socket does, or the provider is declared dead.",
-		field: func(c *Config) any { return &c.Proxy.Patient }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Proxy.Patient },
 	},
 	{
 		Path: "relay.direct", Type: Switch, Live: true, Rule: "true or false",
 		Doc: "Whether this node's connections leave their relay for a direct path, where the NATs of both ends allow it. " +
 			"Turning it off closes the connections that have done so, and patient callers continue through the relay.",
-		field: func(c *Config) any { return &c.Relay.Direct }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Relay.Direct },
 	},
 	{
 		Path: "relay.offer", Type: Switch, Live: true, Rule: "true or false",
 		Doc: "Whether this node passes connections on to members that others cannot reach, such as those behind " +
 			"NAT. It cannot read these connections. A node that cannot be reached itself does not offer to relay.",
-		field: func(c *Config) any { return &c.Relay.Offer }, check: oneOf("true", "false"),
+		field: func(c *Config) any { return &c.Relay.Offer },
 	},
 	{
 		Path: "relay.rate", Type: Amount, Live: true, Rule: "32KiB to 1024GiB, or 0 for no limit",
@@ -316,7 +322,7 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Outbound.Proxy }, check: outbound.Check,
 	},
 	{
-		Path: "route", Type: Rules, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,
+		Path: "route", Type: Rules, Live: true, most: MaxRoutes, Rule: routeRule,
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
 			"so run the backend on the same host. Only the members in allow can use the route. " +
@@ -328,11 +334,10 @@ var table = []Key{
 			"drain = true, the route refuses new calls and lets those in flight finish. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
 			"postgres=127.0.0.1:5432?protocol=tcp&allow=role:web+ID.",
-		field: func(c *Config) any { return &c.Routes },
-		check: checkRule(checkRouteService, checkBackend, routeOptions), cross: crossRoutes,
+		field: func(c *Config) any { return &c.Routes }, check: Route.check, cross: crossRoutes,
 	},
 	{
-		Path: "forward", Type: Rules, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
+		Path: "forward", Type: Rules, Live: true, most: MaxForwards, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
 			"other members. Any client that can connect makes calls with this node's identity: any user on this host for " +
 			"a loopback port, the networks in sources if it is set, and the node's user for a Unix socket without socket_mode. " +
@@ -346,19 +351,17 @@ var table = []Key{
 			"on the member address of each member in allow, which leads only to that member. The environment variable " +
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
-		field: func(c *Config) any { return &c.Forwards },
-		check: checkRule(checkForwardService, checkForwardPort, forwardOptions), cross: crossForwards,
+		field: func(c *Config) any { return &c.Forwards }, check: Forward.check, cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,
-		required: []string{eventKey, runKey}, optional: []string{timeoutKey, allowKey, fromKey, failureOutputKey},
 		Doc: "Defines handlers, which are programs that g2g serve runs in response to an event, a broadcast or a " +
 			"query. A handler runs without a shell, as the same user as the node. It receives the details of " +
 			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +
 			"names, tags and payloads in scripts, because they come from other members. A query handler is " +
 			"limited by the query's deadline instead of its own timeout. G2G_ON accepts comma-separated entries " +
 			"such as dead=/path/to/script or query:load=/path/to/script?allow=role:ops+ID.",
-		field: func(c *Config) any { return &c.On }, check: checkHandler, cross: crossHandlers,
+		field: func(c *Config) any { return &c.On }, check: Handler.check, cross: crossHandlers,
 	},
 }
 
@@ -373,21 +376,16 @@ func optional(check func(string) string) func(string) string {
 }
 
 // numberWithin returns a check for an integer from least to most.
-func numberWithin(least, most int) func(string) string {
-	return func(text string) string {
-		if n, err := strconv.Atoi(text); err != nil || n < least || n > most {
+func numberWithin(least, most int) func(int) string {
+	return func(n int) string {
+		if n < least || n > most {
 			return fmt.Sprintf("not between %d and %d", least, most)
 		}
 		return ""
 	}
 }
 
-func checkTag(text string) string {
-	if err := pki.CheckTag(text); err != nil {
-		return err.Error()
-	}
-	return ""
-}
+func checkTag(text string) string { return reasonOf(pki.CheckTag(text)) }
 
 // crossTags rejects a set of tags that a member record cannot hold.
 func crossTags(k Key, c Config) []violation {
@@ -403,11 +401,8 @@ func crossTags(k Key, c Config) []violation {
 // next. [Key.Live] reports which settings are reloadable.
 func (c Config) WithLive(next Config) Config {
 	for _, k := range table {
-		if !k.Live {
-			continue
-		}
-		if err := k.assign(&c, k.texts(next)); err != nil {
-			panic(fmt.Sprintf("config: cannot parse a formatted value: %v", err))
+		if k.Live {
+			k.copy(&c, next)
 		}
 	}
 	return c
@@ -425,6 +420,7 @@ func envName(path string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-func (k Key) isList() bool {
-	return k.Type == Addresses || k.Type == Tags || k.Type == Members || k.isTables()
-}
+func (k Key) isList() bool { return k.Type.isStrings() || k.isTables() }
+
+// isTables reports whether k is a list of tables.
+func (k Key) isTables() bool { return k.Type == Rules || k.Type == Handlers }

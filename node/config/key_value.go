@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,6 +101,24 @@ func (k Key) assign(c *Config, texts []string) error {
 	return nil
 }
 
+// copy sets the setting's field in to from that in from. The copy shares no memory, and its addresses are in canonical
+// form.
+func (k Key) copy(to *Config, from Config) {
+	target := k.field(to)
+	switch field := k.field(&from).(type) {
+	case *string:
+		*target.(*string) = k.clean(*field)
+	case *[]string:
+		*target.(*[]string) = lists.Map(*field, k.clean)
+	case *[]Rule:
+		*target.(*[]Rule) = lists.Map(*field, RuleKind(k.Path).clean)
+	case *[]Handler:
+		*target.(*[]Handler) = lists.Map(*field, Handler.clone)
+	default:
+		reflect.ValueOf(target).Elem().Set(reflect.ValueOf(field).Elem())
+	}
+}
+
 // clean returns text in canonical form if the setting holds addresses.
 func (k Key) clean(text string) string {
 	if k.Type == Address || k.Type == Addresses {
@@ -124,13 +143,14 @@ func (k Key) assignRules(list *[]Rule, texts []string) error {
 		if err != nil {
 			return fmt.Errorf("%s = %s: %w", k.Path, quoted(text), err)
 		}
-		rules = append(rules, p.clean(k))
+		rules = append(rules, RuleKind(k.Path).clean(p))
 	}
 	*list = rules
 	return nil
 }
 
-// formatDuration formats d like time.Duration, but without trailing zero units: 24h, not 24h0m0s.
+// formatDuration formats d like time.Duration, but without trailing zero units: 24h, not 24h0m0s. Unlike the
+// formats for display, it never rounds and has no unit for days, so time.ParseDuration returns d again.
 func formatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,52 +12,55 @@ import (
 //
 // Values in a Layer have the correct type but have not been validated. The zero Layer is empty.
 type Layer struct {
-	settings map[string]setting // by Key.id
+	values   Config            // only the fields that settings names have a meaning
+	settings map[string]source // by Key.id
 }
 
-type setting struct {
-	name    string // the path that the source used
-	texts   []string
-	origin  string
-	entries []string // origin of each list entry, if they differ
+// A source records where the value of a setting came from.
+type source struct {
+	name   string // the path that the source used
+	origin string
+	places map[place]string // in a file, the origins of the parts of a list
 }
 
-// originOf returns the origin of one list entry.
-func (s setting) originOf(entry int) string {
-	if entry < len(s.entries) {
-		return s.entries[entry]
-	}
-	return s.origin
+// A place is an entry of a list or, if key is set, a key of the table that is that entry.
+type place struct {
+	entry int
+	key   string
 }
 
-// set stores a value for k. If it fails, the layer is unchanged.
-func (l *Layer) set(k Key, s setting) error {
+// originOf returns the most precise origin of a violation.
+func (s source) originOf(v violation) string {
+	return cmp.Or(s.places[place{v.entry, v.key}], s.places[place{entry: v.entry}], s.origin)
+}
+
+// set parses and stores a value for k. If it fails, the layer is unchanged.
+func (l *Layer) set(k Key, texts []string, from source) error {
 	if other, ok := l.settings[k.id()]; ok && other.name != k.Path {
 		return fmt.Errorf("%s and %s are the same setting, which is already set by %s; keep only one of them",
 			k.Path, other.name, other.origin)
 	}
-	// Assigning to a throwaway Config checks the type of the value.
-	var scratch Config
-	if err := k.assign(&scratch, s.texts); err != nil {
+	if err := k.assign(&l.values, texts); err != nil {
 		return err
 	}
-	if l.settings == nil {
-		l.settings = make(map[string]setting)
-	}
-	s.name = k.Path
-	l.settings[k.id()] = s
+	l.record(k, from)
 	return nil
+}
+
+// record notes that l sets k.
+func (l *Layer) record(k Key, from source) {
+	if l.settings == nil {
+		l.settings = make(map[string]source)
+	}
+	from.name = k.Path
+	l.settings[k.id()] = from
 }
 
 // Apply returns a copy of c overridden with the settings in l. It does not validate the result.
 func (l Layer) Apply(c Config) Config {
 	for _, k := range table {
-		s, ok := l.settings[k.Path]
-		if !ok {
-			continue
-		}
-		if err := k.assign(&c, s.texts); err != nil {
-			panic(fmt.Sprintf("config: layer contains a value of the wrong type: %v", err))
+		if _, ok := l.settings[k.Path]; ok {
+			k.copy(&c, l.values)
 		}
 	}
 	return c
@@ -73,7 +77,7 @@ func (v Values) layer() (l Layer, errs []error) {
 		origin := "flag --" + k.Flag
 		if !ok || k.Flag == "" {
 			errs = append(errs, fmt.Errorf("flags: no flag sets key %q", path))
-		} else if err := l.set(k, setting{texts: k.foldNames(v[path]), origin: origin}); err != nil {
+		} else if err := l.set(k, k.foldNames(v[path]), source{origin: origin}); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", origin, err))
 		}
 	}

@@ -19,8 +19,8 @@ import (
 // Loaded holds a validated Config and records where each value came from.
 type Loaded struct {
 	Config   Config
-	settings map[string]setting // by Key.id; a key that is absent has its default
-	file     Layer              // the settings in the file, including overridden ones
+	settings map[string]source // by Key.id; a key that is absent has its default
+	file     Layer             // the settings in the file, including overridden ones
 }
 
 // An Entry is a setting formatted for display. Value uses environment variable syntax: lists are
@@ -91,7 +91,7 @@ func danglingLink(path string) error {
 // applyLayers applies the layers to the defaults in order, and validates the result. errs holds the
 // errors from reading the layers.
 func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
-	l := Loaded{Config: Default(), settings: make(map[string]setting), file: file}
+	l := Loaded{Config: Default(), settings: make(map[string]source), file: file}
 	for _, layer := range append([]Layer{file}, overrides...) {
 		l.Config = layer.Apply(l.Config)
 		maps.Copy(l.settings, layer.settings)
@@ -101,7 +101,7 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 		origin, text := "default", v.text
 		// Report the setting under the name that its source used.
 		if s, ok := l.settings[v.path]; ok {
-			origin, text = s.originOf(v.entry), s.name+strings.TrimPrefix(v.text, v.path)
+			origin, text = s.originOf(v), s.name+strings.TrimPrefix(v.text, v.path)
 		}
 		// The prefix "file" would keep editors from recognizing the position.
 		err := fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), text)

@@ -123,16 +123,16 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 			}
 			expect(strings.Join(k.texts(Default()), ","), "default")
 			tableName, key := splitPath(k.Path)
-			text := key + " = " + k.literal(value[:1])
+			text := key + " = " + k.Type.literal(value[:1])
 			switch k.Type {
 			case Rules:
-				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.required[1] + " = '127.0.0.1:1'"
+				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.tableKeys()[1].name + " = '127.0.0.1:1'"
 			case Handlers:
 				text = "[[on]]\nevent = ['dead']\nrun = ['//a']"
 			}
 			file := writeConfig(t, dir, text)
 			if tableName != "" {
-				file = writeConfig(t, dir, "["+tableName+"]\n"+key+" = "+k.literal(value[:1]))
+				file = writeConfig(t, dir, "["+tableName+"]\n"+key+" = "+k.Type.literal(value[:1]))
 				expect(value[0], "file "+file+":2")
 			} else {
 				expect(value[0], "file "+file+":1")
@@ -278,6 +278,22 @@ func TestApplyCopiesLists(t *testing.T) {
 	layer.Apply(Default()).Seeds[0] = "changed"
 	if got := layer.Apply(Default()).Seeds[0]; got != "a:1" {
 		t.Errorf("changing the result of Apply changed the layer: got %q, want \"a:1\"", got)
+	}
+}
+
+func TestApplyCopiesHandlers(t *testing.T) {
+	layer, err := Parse([]byte("[[on]]\nevent = ['a']\nrun = ['b']\nfrom = ['c']"), "f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	changed := layer.Apply(Default()).On[0]
+	clear(changed.Event)
+	clear(changed.Run)
+	clear(changed.From)
+
+	want := Handler{Event: []string{"a"}, Run: []string{"b"}, From: []string{"c"}, Timeout: handlerTimeout}
+	if got := layer.Apply(Default()).On[0]; !reflect.DeepEqual(got, want) {
+		t.Errorf("changing the result of Apply changed the layer: got %+v, want %+v", got, want)
 	}
 }
 

@@ -138,6 +138,9 @@ func TestParseErrors(t *testing.T) {
 			"f:6:3: route: missing key \"service\"; expected [[route]] tables, each with service and backend"},
 		{"route of another kind", "[[route]]\nservice = 5\nbacken = 'a:1'\n", "f:2:1: route.service: found an integer; expected a string" + "\n" +
 			`f:3:1: unknown key "route.backen", did you mean "route.backend"?`},
+		{"inline route without", "route = [\n  {service = 'a'}]", `f:2:3: route: missing key "backend"; expected [[route]] tables, each with service and backend`},
+		{"route with several", "[[route]]\nservice = 'a'\nhold = 'x'", `f:3:1: hold must be a duration such as 15m or 8h, not "x"` + "\n" +
+			`f:1:3: route: missing key "backend"; expected [[route]] tables, each with service and backend`},
 		{"several", "name = 5\nzzz = 1\n[leaf]\nlife = 'x'\n", "f:1:1: name: found an integer; expected a string\n" +
 			"f:2:1: unknown key \"zzz\"\n" +
 			`f:4:1: leaf.life = "x": invalid duration; expected a value such as "500ms", "10s" or "1h30m"`},
@@ -153,6 +156,56 @@ func TestParseErrors(t *testing.T) {
 				t.Error("Parse returned settings with its error")
 			}
 		})
+	}
+}
+
+// A key that differs only in case is refused in every syntax. Otherwise Allow = ["*"] could override allow = [].
+func TestKeysMustMatchInCase(t *testing.T) {
+	capitalized := func(name string) string { return strings.ToUpper(name[:1]) + name[1:] }
+	var files []string
+	for _, k := range spellings {
+		name, key := splitPath(k.Path)
+		value := " = " + k.Type.literal(k.texts(Default()))
+		switch {
+		case k.isTables():
+			files = append(files, "[["+capitalized(key)+"]]", capitalized(key)+" = []")
+		case name == "":
+			files = append(files, key+value+"\n"+capitalized(key)+value)
+		default:
+			right, wrong := key+value, capitalized(key)+value
+			files = append(files,
+				"["+name+"]\n"+right+"\n"+wrong, name+" = {"+right+", "+wrong+"}", name+"."+right+"\n"+name+"."+wrong,
+				"["+capitalized(name)+"]\n"+right, capitalized(name)+" = {"+right+"}", capitalized(name)+"."+right)
+		}
+
+		for _, key := range k.tableKeys() {
+			texts, _ := key.get()
+			wrong := capitalized(key.name) + " = " + key.valueType().literal(texts)
+			files = append(files, "[["+k.Path+"]]\n"+wrong, k.Path+" = [{"+wrong+"}]")
+		}
+	}
+	files = append(files,
+		"[[route]]\nservice = 'a.B'\nbackend = 'h:1'\nallow = []\nAllow = ['*']",
+		"forward = [{service = 'a.B', listen = '127.0.0.1:1', allow = [], ALLOW = ['*']}]",
+		"[[on]]\nevent = ['query']\nrun = ['//a']\nallow = []\n'Allow' = ['*']")
+
+	for _, file := range files {
+		if _, err := Parse([]byte(file), "f"); !strings.Contains(errorText(err), "unknown key") {
+			t.Errorf("%q: got %v, want an unknown key", file, err)
+		}
+	}
+}
+
+func TestEmptyAllowListIsNotAnAbsentOne(t *testing.T) {
+	for line, want := range map[string]AllowList{"": {}, "allow = []": Allow()} {
+		file := "[[route]]\nservice = 'a.B'\nbackend = 'h:1'\n" + line + "\n[[forward]]\nservice = 'a.B'\nlisten = '127.0.0.1:1'\n" + line
+		layer, err := Parse([]byte(file), "f")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c := layer.Apply(Default()); c.Routes[0].Allow != want || c.Forwards[0].Allow != want {
+			t.Errorf("%q: got %+v and %+v, want the list %+v", line, c.Routes, c.Forwards, want)
+		}
 	}
 }
 
@@ -348,7 +401,7 @@ func TestTemplateTakesAdditions(t *testing.T) {
 		}
 		additions := []string{k.preferred().line(Default())}
 		if name, key := splitPath(k.Path); name != "" {
-			additions = append(additions, "["+name+"]\n"+key+" = "+k.literal(k.texts(Default())))
+			additions = append(additions, "["+name+"]\n"+key+" = "+k.Type.literal(k.texts(Default())))
 		}
 		for _, addition := range additions {
 			layer, err := Parse([]byte(generated+addition), "f")

@@ -1,16 +1,14 @@
 package config
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
-	"net"
 	"net/netip"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,8 +26,33 @@ const (
 	PickOrder = "order" // send each call to the first matching peer in the query order
 )
 
+// Valid values for [Rule.Protocol].
+const (
+	ProtocolGRPC      = "grpc"       // proxy each call to one gRPC service
+	ProtocolGRPCApp   = "grpc-app"   // proxy each call to any service of one gRPC server
+	ProtocolTCP       = "tcp"        // tunnel each connection
+	ProtocolHTTPProxy = "http-proxy" // in a forward: tunnel each request to the TCP service that its host names
+)
+
 // BalanceConnection is the value of [Rule.Balance] that selects connection mode.
 const BalanceConnection = "connection"
+
+// A RuleKind is the name of a list of proxy rules in g2g.toml.
+type RuleKind string
+
+// The kinds of proxy rules.
+const (
+	Route   RuleKind = "route"
+	Forward RuleKind = "forward"
+)
+
+// Rules returns c.Routes or c.Forwards.
+func (c Config) Rules(kind RuleKind) []Rule {
+	if kind == Route {
+		return c.Routes
+	}
+	return c.Forwards
+}
 
 // A Rule is a route or forward: a proxy rule that corresponds to one [[route]] or [[forward]]
 // table in g2g.toml. A route rule passes calls or connections from other members to a local
@@ -109,6 +132,115 @@ func (p Rule) Name() string {
 	return name
 }
 
+// Socket returns the path in an address of the form unix:/path, or "" for a TCP address. On Windows, the path can start
+// with a drive letter, and is returned with forward slashes.
+func (p Rule) Socket() string {
+	// If only digits follow, as in unix:9000, the address is a host named unix and a port.
+	if rest, ok := strings.CutPrefix(p.Address, "unix:"); ok && strings.Trim(rest, "0123456789") != "" {
+		return path.Clean(filepath.ToSlash(rest))
+	}
+	return ""
+}
+
+// Networks returns the entries of Sources. An entry that is not valid contains no address.
+func (p Rule) Networks() (networks []netip.Prefix) {
+	for entry := range strings.FieldsSeq(p.Sources) {
+		network, _ := netip.ParsePrefix(entry)
+		if ip, err := netip.ParseAddr(entry); err == nil && ip.Zone() == "" {
+			network = netip.PrefixFrom(ip, ip.BitLen())
+		}
+		networks = append(networks, network)
+	}
+	return networks
+}
+
+// MemberPort returns the port of a forward that listens on members:PORT, or "" for any other address.
+func (p Rule) MemberPort() string {
+	if port, ok := strings.CutPrefix(p.Address, "members:"); ok {
+		return port
+	}
+	return ""
+}
+
+// alwaysLocal reports whether a forward with the protocol of p includes this node's own route in any case. Such a rule
+// must not even say local = false, which would promise what does not hold. A Rule cannot record that, so the parsers
+// check it.
+func (p Rule) alwaysLocal() bool {
+	return p.Protocol == ProtocolGRPCApp || p.Protocol == ProtocolHTTPProxy
+}
+
+// The keys of [[route]] and [[forward]] tables.
+const (
+	serviceKey       = "service"
+	backendKey       = "backend"
+	listenKey        = "listen"
+	pickKey          = "pick"
+	protocolKey      = "protocol"
+	allowKey         = "allow"
+	proxyProtocolKey = "proxy_protocol"
+	memberAddressKey = "member_address"
+	holdKey          = "hold"
+	sourcesKey       = "sources"
+	socketModeKey    = "socket_mode"
+	balanceKey       = "balance"
+	localKey         = "local"
+)
+
+// options returns a key for each field of p but Service and Address, in the order in which they are written. The file
+// and the text form both follow this table.
+//
+// Sources and Drain are keys of a rule, not settings of their own, so that a release that does not know them
+// rejects the rule. It would ignore the variable of an unknown setting, and so start an unguarded forward or serve
+// a drained route.
+//
+// The protocol is never inferred from a name, because a misspelled service would then expose a whole backend.
+func (p *Rule) options() []tableKey {
+	return []tableKey{
+		{name: pickKey, field: &p.Pick, only: Forward},
+		{name: protocolKey, field: &p.Protocol},
+		{name: allowKey, field: &p.Allow},
+		{name: proxyProtocolKey, field: &p.ProxyProtocol, only: Route},
+		{name: memberAddressKey, field: &p.MemberAddress, only: Route},
+		{name: holdKey, field: &p.Hold, only: Route},
+		{name: "health_check", field: (*negated)(&p.NoHealthCheck), only: Route},
+		{name: "wait", field: &p.Wait, only: Forward},
+		{name: sourcesKey, field: (*wordList)(&p.Sources), only: Forward},
+		{name: socketModeKey, field: &p.SocketMode, only: Forward},
+		{name: balanceKey, field: &p.Balance},
+		{name: localKey, field: &p.Local, only: Forward},
+		{name: "drain", field: &p.Drain, only: Route},
+	}
+}
+
+// keys returns the keys of a table of the given kind, bound to the fields of p.
+func (p *Rule) keys(kind RuleKind) []tableKey {
+	required := []tableKey{{name: serviceKey, field: &p.Service}, {name: kind.addressKey(), field: &p.Address}}
+	return append(required, lists.Filter(p.options(), kind.has)...)
+}
+
+// has reports whether rules of this kind have an option.
+func (kind RuleKind) has(option tableKey) bool { return option.only == "" || option.only == kind }
+
+func (kind RuleKind) addressKey() string {
+	if kind == Route {
+		return backendKey
+	}
+	return listenKey
+}
+
+// clean returns p with its address and sources in canonical form. For a forward, localhost becomes its IPv4 address.
+func (kind RuleKind) clean(p Rule) Rule {
+	p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " ")
+	if isAbsoluteSocket(p.Socket()) {
+		p.Address = "unix:" + p.Socket()
+	}
+	p.Address = pki.CleanAddress(p.Address)
+	if port, ok := strings.CutPrefix(p.Address, "localhost:"); ok && kind == Forward {
+		p.Address = "127.0.0.1:" + port
+	}
+	return p
+}
+
 const (
 	ruleHelp = `up to 64 tables. "protocol" is "grpc" (the default) for one gRPC service, "grpc-app" for all services of ` +
 		`a gRPC server, or "tcp". For "grpc", "service" is the full name of the gRPC service, such as pkg.Service. Otherwise, ` +
@@ -126,165 +258,3 @@ const (
 		`if all have "grpc" and balance calls. Port 0 picks a free port. "pick" is "near" or "order". "wait" and "local" ` +
 		`("grpc" and "tcp" only) are true or false`
 )
-
-// clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
-func (p Rule) clean(k Key) Rule {
-	p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " ")
-	if isAbsoluteSocket(p.Socket()) {
-		p.Address = "unix:" + p.Socket()
-	}
-	p.Address = pki.CleanAddress(p.Address)
-	if port, ok := strings.CutPrefix(p.Address, "localhost:"); ok && k.Path == "forward" {
-		p.Address = "127.0.0.1:" + port
-	}
-	return p
-}
-
-// checkRule returns a check for rules that may have the given options.
-func checkRule(checkService func(Rule) error, checkAddress func(Rule) string, options []string) func(string) string {
-	return func(text string) string {
-		p, err := parseRule(text)
-		if err == nil {
-			err = cmp.Or(checkService(p), p.checkOptions(options), p.checkLocal())
-		}
-		if err != nil {
-			return err.Error()
-		}
-		if p.Socket() != "" {
-			return ""
-		}
-		return checkAddress(p)
-	}
-}
-
-// checkOptions returns an error if p sets an option that is not in valid, has an invalid value, or conflicts with its
-// protocol.
-func (p Rule) checkOptions(valid []string) error {
-	if p.Pick != "" && !slices.Contains(valid, pickKey) {
-		return errors.New("unsupported pick value " + quoted(p.Pick))
-	}
-	if p.Pick != "" && p.Pick != PickNear && p.Pick != PickOrder {
-		return errors.New("pick must be near or order, not " + quoted(p.Pick))
-	}
-	for _, o := range p.options() {
-		if !slices.Contains(valid, o.name) {
-			return fmt.Errorf("%s does not apply to this kind of rule", o.name)
-		}
-	}
-	return cmp.Or(p.checkProtocol(), p.checkMemberAddress(), p.checkHold(), p.Allow.Validate())
-}
-
-// checkHold returns an error if p has a hold that is out of range, or that its protocol cannot use.
-func (p Rule) checkHold() error {
-	switch {
-	case p.Hold == 0:
-		return nil
-	case !p.TCP():
-		return errors.New("hold requires TCP; gRPC calls wait 70s for a silent peer")
-	case p.Hold < patience.Limit || p.Hold > patience.MaxHold:
-		return fmt.Errorf("hold must be from 70s to %s, or 0 for the default of 70s, not %s", formatDuration(patience.MaxHold), formatDuration(p.Hold))
-	}
-	return nil
-}
-
-// checkMemberAddress returns an error if p asks for a member address, and could not connect from one.
-func (p Rule) checkMemberAddress() error {
-	backend, _ := netip.ParseAddrPort(pki.CleanAddress(p.Address)) // a name or a socket gives the zero value
-	switch {
-	case !p.MemberAddress:
-		return nil
-	case !p.TCP():
-		return errors.New("member_address requires TCP; a gRPC backend receives the caller's ID as metadata")
-	case !backend.Addr().Is4() || !backend.Addr().IsLoopback():
-		return errors.New("member_address requires a backend with an IPv4 loopback address, such as 127.0.0.1:22")
-	}
-	return nil
-}
-
-func checkBackend(p Rule) string { return checkAddress(p.Address) }
-
-// checkForwardPort returns why a forward cannot listen on its TCP address, or "". Anyone who can reach
-// its plaintext port calls as the node, so a port open to all hosts would give away its membership.
-func checkForwardPort(p Rule) string {
-	host, _, reason := splitAddress(p.Address)
-	switch ip, err := netip.ParseAddr(cmp.Or(host, "::")); {
-	case reason != "":
-		return reason
-	case p.MemberPort() != "":
-		return p.checkMembers()
-	case err != nil:
-		return "not a loopback address or another IP address"
-	case !ip.IsLoopback() && p.Sources == "":
-		return "not a loopback address, so other hosts could make calls with this node's identity; list the networks that may " +
-			`connect with --source 172.17.0.0/16 or sources = ["172.17.0.0/16"]`
-	}
-	return checkListen(p.Address)
-}
-
-// crossRoutes rejects two backends for one service, and a backend that is one of this node's
-// forwards, which could make a call loop forever.
-func crossRoutes(k Key, c Config) (violations []violation) {
-	for i, r := range c.Routes {
-		for _, other := range c.Routes[:i] {
-			if other.Service == r.Service {
-				violations = append(violations, k.violation(i, r.text(), "the service already has a route"))
-			}
-		}
-		for _, f := range c.Forwards {
-			if samePort(r.Address, f.Address) {
-				violations = append(violations, k.violation(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
-			}
-			if f.mayListenAt(r.Address) {
-				violations = append(violations, k.violation(i, r.text(), "the forward on "+f.Address+
-					" would listen on this node's member address itself; remove --local or local = true, or let the backend bind 127.0.0.1"))
-			}
-		}
-	}
-	return violations
-}
-
-// crossForwards rejects rules that cannot share their port.
-func crossForwards(k Key, c Config) (violations []violation) {
-	for i, f := range c.Forwards {
-		for _, other := range c.Forwards[:i] {
-			if reason := sharingConflict(f, other); reason != "" && samePort(f.Address, other.Address) {
-				violations = append(violations, k.violation(i, f.text(), reason))
-			}
-		}
-	}
-	return violations
-}
-
-// crossProxy rejects a memory limit that a single call could exceed.
-func crossProxy(k Key, c Config) []violation {
-	p := c.Proxy.WithDefaults()
-	if least := 4 * (p.MaxMessage + p.Window); p.Memory < least {
-		return []violation{k.violation(0, p.Memory.String(),
-			fmt.Sprintf("proxy.max_message and proxy.window require at least %s", least))}
-	}
-	return nil
-}
-
-// samePort reports whether two addresses are the same socket or port on this host. Port 0 never is, because it
-// picks a free port. The order matters: only a can be "localhost", and only b counts as a wildcard that covers
-// loopback addresses.
-func samePort(a, b string) bool {
-	if (Rule{Address: a}).Socket() != "" {
-		return a == b
-	}
-
-	hostA, portA, _ := net.SplitHostPort(a) // both were checked
-	hostB, portB, _ := net.SplitHostPort(b)
-	if portA != portB || portA == "0" {
-		return false
-	}
-	ipA, _ := netip.ParseAddr(hostA)
-	ipB, _ := netip.ParseAddr(cmp.Or(hostB, "::"))
-	if hostA == hostB {
-		return true
-	}
-	if hostA == "localhost" {
-		return ipB.IsLoopback() || ipB.IsUnspecified()
-	}
-	return ipA.IsLoopback() && ipB.IsUnspecified()
-}

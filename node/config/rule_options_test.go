@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Each field of a Rule survives both of its text forms. A field that optionSpecs lacks would be lost.
+// Each field of a Rule survives both of its text forms. A field that Rule.options lacks would be lost.
 func TestEveryFieldOfARuleIsAnOption(t *testing.T) {
 	samples := map[reflect.Type]any{reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[AllowList](): Allow("role:x")}
 	samples[reflect.TypeFor[time.Duration]()] = 90 * time.Minute
@@ -19,8 +19,7 @@ func TestEveryFieldOfARuleIsAnOption(t *testing.T) {
 		if got, err := parseRule(want.text()); err != nil || got != want {
 			t.Errorf("%s: the text %q reads as %+v, %v", field.Name, want.text(), got, err)
 		}
-		k, _ := lookUp("forward")
-		if keys := want.keys(k); len(keys) != 3 {
+		if keys := Forward.lines(want); len(keys) != 3 {
 			t.Errorf("%s: got the keys %v, want the service, the address and one option", field.Name, keys)
 		}
 	}

@@ -54,3 +54,19 @@ func TestLocalIsRejectedBeforeItsProtocol(t *testing.T) {
 		t.Errorf("got %+v, want an error", p)
 	}
 }
+
+// A program can build rules that no file or variable could hold.
+func TestValidateChecksWhatTheParsersRefuse(t *testing.T) {
+	for want, p := range map[string]Rule{
+		"sources must not be empty": {Service: "a.B", Address: ":1", Sources: " "},
+		"local does not apply":      {Service: "a", Address: "127.0.0.1:1", Protocol: ProtocolGRPCApp, Allow: Allow(), Local: true},
+		"drain does not apply":      {Service: "a.B", Address: "127.0.0.1:1", Drain: true},
+		`write the "?" as %3F`:      {Service: "a.B?x=y?wait=z", Address: "127.0.0.1:1"},
+	} {
+		c := Default()
+		c.Forwards = []Rule{p}
+		if err := c.Validate(); !strings.Contains(errorText(err), want) {
+			t.Errorf("%+v: got %v, want %q", p, err, want)
+		}
+	}
+}

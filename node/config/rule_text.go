@@ -4,18 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
-// text returns p as an item of G2G_ROUTE or G2G_FORWARD.
+// text returns p as an item of G2G_ROUTE or G2G_FORWARD, which is also how the admin API reports it.
 func (p Rule) text() string {
-	text, separator := p.Service+"="+strings.ReplaceAll(p.Address, "?", "%3F"), "?"
-	for _, o := range p.options() {
-		values := lists.Map(o.values, escapeOption)
-		text, separator = text+separator+o.name+"="+strings.Join(values, "+"), "&"
+	text := p.Service + "=" + strings.ReplaceAll(p.Address, "?", "%3F")
+	separator := "?"
+	for _, option := range p.options() {
+		if texts, isSet := option.get(); isSet {
+			text += separator + option.name + "=" + strings.Join(lists.Map(texts, escapeOption), "+")
+			separator = "&"
+		}
 	}
 	return text
 }
@@ -51,42 +53,51 @@ func parseRule(text string) (Rule, error) {
 
 func startsWithOption(query string) bool {
 	name, _, _ := strings.Cut(query, "=")
-	return slices.Contains(routeOptions, name) || slices.Contains(forwardOptions, name)
+	return findKey(new(Rule).options(), name).field != nil
+}
+
+// tagsReadAsOptions reports whether parseRule would take the end of the tags of p for its options, as in
+// a.B?x=y?allow=z. The clients of the admin API could then not read the rule.
+func (p Rule) tagsReadAsOptions() bool {
+	if strings.Count(p.Service, "?") < 2 {
+		return false
+	}
+	parsed, err := parseRule(p.text())
+	return err != nil || parsed.Service != p.Service
 }
 
 // parseOptions sets the options in a query of the form name=value+value&name=value.
 func (p *Rule) parseOptions(query string) error {
-	var options []option
+	options := p.options()
+	seen := map[string]bool{}
 	for pair := range strings.SplitSeq(query, "&") {
 		name, list, ok := strings.Cut(pair, "=")
-		if !ok || slices.ContainsFunc(options, func(o option) bool { return o.name == name }) {
+		if !ok || seen[name] {
 			return fmt.Errorf("option %s must appear once, as name=value", quoted(name))
 		}
-		o := option{name: name}
+		seen[name] = true
+
+		option := findKey(options, name)
+		if option.field == nil {
+			names := lists.Map(options, func(option tableKey) string { return option.name })
+			return errors.New("unknown option " + quoted(name) + suggestion(name, names))
+		}
+
+		var texts []string
 		for escaped := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == '+' }) {
-			value, err := url.QueryUnescape(escaped)
+			text, err := url.QueryUnescape(escaped)
 			if err != nil {
 				return err
 			}
-			o.values = append(o.values, value)
+			texts = append(texts, text)
 		}
-		options = append(options, o)
+		if err := option.set(texts); err != nil {
+			return err
+		}
 	}
-	return p.setOptions(options)
-}
 
-// keys returns the lines of the table that describes p.
-func (p Rule) keys(k Key) []tableKey {
-	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.required[1], tomlString(p.Address)}}
-	for _, o := range p.options() {
-		switch {
-		case slices.Contains(listKeys, o.name):
-			keys = append(keys, tableKey{o.name, tomlList(o.values)})
-		case slices.Contains(switchKeys, o.name):
-			keys = append(keys, tableKey{o.name, o.values[0]})
-		default:
-			keys = append(keys, tableKey{o.name, tomlString(o.values[0])})
-		}
+	if seen[localKey] && p.alwaysLocal() {
+		return errors.New(p.localDoesNotApply())
 	}
-	return keys
+	return nil
 }

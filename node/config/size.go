@@ -45,10 +45,10 @@ func ParseBytes(text string) (Bytes, error) {
 }
 
 // bytesWithin returns a check for a size between least and most. Zero is always valid.
-func bytesWithin(least, most Bytes) func(string) string {
-	return func(text string) string {
-		switch n, err := ParseBytes(text); {
-		case err != nil || n > most:
+func bytesWithin(least, most Bytes) func(Bytes) string {
+	return func(n Bytes) string {
+		switch {
+		case n < 0 || n > most:
 			return "larger than " + most.String()
 		case n < least && n != 0:
 			return "smaller than " + least.String()

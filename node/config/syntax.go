@@ -1,15 +1,20 @@
 package config
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 )
 
@@ -22,6 +27,66 @@ var (
 	windowsPath = regexp.MustCompile(`"(unix:)?[A-Za-z]:\\[^\\]`)
 	yamlKey     = regexp.MustCompile(`^\s*[\w.-]+\s*:`)
 )
+
+// syntaxError formats an error of the TOML parser, with its line and column if they are known.
+func syntaxError(data []byte, file string, err error) error {
+	text := base.TOMLMessage(err)
+	var at *toml.DecodeError
+	if !errors.As(err, &at) {
+		return fmt.Errorf("%s: %s", file, printable(text))
+	}
+	line, column := at.Position()
+	if lines := bytes.Split(data, []byte("\n")); line <= len(lines) && column <= len(lines[line-1]) {
+		before := bytes.Join(lines[:line-1], []byte("\n"))
+		text = explainSyntax(text, before, lines[line-1], column)
+	}
+	return fmt.Errorf("%s:%d:%d: %s", file, line, column, printable(text))
+}
+
+// explainSyntax improves a message of the TOML parser about a column of a line. The argument before holds the lines
+// above it.
+func explainSyntax(message string, before, line []byte, column int) string {
+	rest := line[column-1:]
+	named := nameCharacter(message, rest)
+	if cause := characterCause(rest); cause != "" {
+		return named + "; " + cause
+	}
+
+	// A non-ASCII character may look like a valid one, so its name must stay.
+	if named != message {
+		return named
+	}
+	return cmp.Or(lineCause(before, string(line)), message)
+}
+
+// printable quotes a message of the TOML parser, which repeats keys as they are, if it is too long
+// or unfit for a terminal.
+func printable(message string) string {
+	if len(message) > maxQuoted || strings.ContainsFunc(message, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
+		return quoted(message)
+	}
+	return message
+}
+
+// nameCharacter makes a message of the TOML parser name the non-ASCII character at the start of rest.
+// The parser names only the character's first byte, as if that were a code point, or nothing at all.
+func nameCharacter(message string, rest []byte) string {
+	if len(rest) > 1 && (rest[0] == '\\' || rest[0] == ']') { // the start of an invalid escape or an incomplete ]]
+		rest = rest[1:]
+	}
+	if rest[0] < utf8.RuneSelf {
+		return message
+	}
+	r, size := utf8.DecodeRune(rest)
+	name := fmt.Sprintf("%#U", r)
+	if size == 1 {
+		name = fmt.Sprintf("0x%02X (not UTF-8)", rest[0])
+	}
+	if renamed, ok := base.RenameTOMLByte(message, rest[0], name); ok {
+		return renamed
+	}
+	return message + "; found " + name
+}
 
 // characterCause returns the usual reason for a syntax error at the non-ASCII character that starts rest, or "".
 func characterCause(rest []byte) string {
@@ -88,8 +153,8 @@ func unquotedCause(before []byte, line string) string {
 
 	k, known := lookUp(path)
 	if !known {
-		k, _ = tableKeyType(key)
-		known = slices.ContainsFunc(table, func(k Key) bool { return slices.Contains(k.tableKeys(), path) })
+		k.Type = findKey(slices.Concat(new(Rule).options(), new(Handler).keys()), key).valueType()
+		known = slices.ContainsFunc(table, func(k Key) bool { return slices.Contains(k.tablePaths(), path) })
 	}
 
 	// A proxy's URL can have credentials, and the value of an unknown key could be a token.
@@ -99,7 +164,7 @@ func unquotedCause(before []byte, line string) string {
 
 	switch {
 	case k.Type == Switch, k.Type == Number, k.isTables():
-		return fmt.Sprintf("%s: invalid value %s; expected %s", path, quoted(value), k.kind())
+		return fmt.Sprintf("%s: invalid value %s; expected %s", path, quoted(value), k.expected())
 	case strings.HasPrefix(value, "[") && !strings.HasSuffix(value, "]") && k.isList():
 		return "" // the list is not closed, or continues on the next line
 	case k.isList():
@@ -111,4 +176,35 @@ func unquotedCause(before []byte, line string) string {
 func isTOML(data []byte) bool {
 	var whole map[string]any
 	return toml.Unmarshal(data, &whole) == nil
+}
+
+// misplaced returns an error for the first setting that is written with its full name where TOML
+// does not allow that: inside a table, or above the header of its own table. This is what happens
+// when a line such as log.level = "debug" is pasted into a file that has tables.
+func misplaced(data []byte, o outline, file string) error {
+	for _, s := range o {
+		k, known := lookUp(s.key)
+		_, tableIsSetting := lookUp(s.table)
+		inUnknownTable := s.table != "" && !tableIsSetting && !isTable(s.table)
+		if !known || k.isTables() || inUnknownTable {
+			continue
+		}
+
+		table, key := splitPath(k.Path)
+		ownHeader, hasHeader := o.header(table)
+		var fix string
+		switch {
+		case table != "" && hasHeader:
+			fix = fmt.Sprintf("write it as %s = ... under [%s] on line %d", key, table, lineAt(data, ownHeader.start))
+		case s.table != "":
+			first, _ := o.header("")
+			fix = fmt.Sprintf("move it above the first table, which starts on line %d", lineAt(data, first.start))
+		default:
+			continue
+		}
+
+		return fmt.Errorf("%s:%d:%d: %s cannot be set here; %s, or delete this line and run g2g config set %s VALUE",
+			file, lineAt(data, s.start), columnAt(data, s.start), k.Path, fix, k.Path)
+	}
+	return nil
 }

@@ -54,7 +54,7 @@ func TestSyntaxErrorsNameTheCause(t *testing.T) {
 func TestTableErrorsNameTheLineOfTheKey(t *testing.T) {
 	const route = "[[route]]\nservice = 'db'\nprotocol = 'tcp'\nbackend = '127.0.0.1:1'\nallow = ['*']\nhold = '5m'\n"
 	const forward = "[[forward]]\nservice = 'a.B'\nlisten = '127.0.0.1:1'\npick = 'near'\n"
-	handler := "[[on]]\nevent = ['dead']\nrun = [" + tomlString(harmlessValue(runKey)) + "]\ntimeout = '5s'\n"
+	const handler = "[[on]]\nevent = ['dead']\nrun = ['//a']\ntimeout = '5s'\n" // this path is absolute on Windows too
 
 	for _, c := range []struct {
 		table, old, new string
@@ -68,6 +68,13 @@ func TestTableErrorsNameTheLineOfTheKey(t *testing.T) {
 		{route, "'5m'", "'5s'", 6, "not 5s"},
 		{route, "'5m'", "'long'", 6, `not "long"`},
 		{route, "hold = '5m'\n", route, 6, "the service already has a route"},
+		{route, "'tcp'", "'http-proxy'", 3, "the routes that it reaches use tcp"},
+		{route, "allow = ['*']", "", 3, "for every member"},
+		{route, "hold = '5m'", "balance = 'call'", 6, "whole connections"},
+		{forward, "pick = 'near'", "sources = ['x']", 4, "are not allowed"},
+		{forward, "pick = 'near'", "socket_mode = '0660'", 4, "such as 0660"},
+		{handler, "timeout = '5s'", "from = ['x']", 4, "accepts names"},
+		{handler, "timeout = '5s'", "allow = ['x']", 4, "accepts names"},
 		{forward, ":1'", "'", 3, "not in host:port format"},
 		{forward, "'near'", "'far'", 4, `not "far"`},
 		{handler, "'dead'", "'died'", 2, "describes the valid ones"},

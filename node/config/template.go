@@ -80,45 +80,44 @@ func Template(c Config) []byte {
 
 // line formats the value of k in c as a statement with a dotted key.
 func (k Key) line(c Config) string {
-	return k.preferred().Path + " = " + k.literal(k.texts(c)) + "\n"
+	return k.preferred().Path + " = " + k.Type.literal(k.texts(c)) + "\n"
 }
 
 // tables returns the lines of each table of k in c.
-func (k Key) tables(c Config) [][]tableKey {
+func (k Key) tables(c Config) [][]tableLine {
 	if k.Type == Handlers {
-		return lists.Map(c.On, Handler.keys)
+		return lists.Map(c.On, func(h Handler) []tableLine { return linesOf(h.keys()) })
 	}
-	return lists.Map(c.Rules(RuleKind(k.Path)), func(p Rule) []tableKey { return p.keys(k) })
+	kind := RuleKind(k.Path)
+	return lists.Map(c.Rules(kind), kind.lines)
 }
 
-// A tableKey is one line of a table: a key and its value in TOML.
-type tableKey struct{ name, text string }
+// A tableLine is one line of a table: a key and its value in TOML.
+type tableLine struct{ name, text string }
+
+// linesOf returns the lines of a table: the required keys, and the others that are set.
+func linesOf(keys []tableKey) (lines []tableLine) {
+	for i, key := range keys {
+		if texts, isSet := key.get(); isSet || i < requiredKeys {
+			lines = append(lines, tableLine{key.name, key.valueType().literal(texts)})
+		}
+	}
+	return lines
+}
+
+// lines returns the lines of the table for p. They include an option that only the other kind of rule has, so that
+// the table is refused like the rule.
+func (kind RuleKind) lines(p Rule) []tableLine {
+	return linesOf(append(p.keys(kind)[:requiredKeys], p.options()...))
+}
 
 // table formats one [[table]] of k with the given lines.
-func (k Key) table(keys []tableKey) string {
+func (k Key) table(keys []tableLine) string {
 	text := "[[" + k.Path + "]]\n"
 	for _, key := range keys {
 		text += key.name + " = " + key.text + "\n"
 	}
 	return text
-}
-
-// keys returns the lines of the [[on]] table that describes h.
-func (h Handler) keys() []tableKey {
-	keys := []tableKey{{eventKey, tomlList(h.Event)}, {runKey, tomlList(h.Run)}}
-	if h.Timeout != handlerTimeout {
-		keys = append(keys, tableKey{timeoutKey, tomlString(formatDuration(h.Timeout))})
-	}
-	if h.From != nil {
-		keys = append(keys, tableKey{fromKey, tomlList(h.From)})
-	}
-	if h.Allow.IsSet() {
-		keys = append(keys, tableKey{allowKey, tomlList(h.Allow.Entries())})
-	}
-	if h.FailureOutput {
-		keys = append(keys, tableKey{failureOutputKey, "true"})
-	}
-	return keys
 }
 
 // splitPath splits "gossip.listen" into table and key. The table is "" for a top-level key.
@@ -129,19 +128,15 @@ func splitPath(path string) (name, key string) {
 	return "", path
 }
 
-// literal formats texts as k's value in TOML.
-func (k Key) literal(texts []string) string {
-	if k.Type == Switch || k.Type == Number {
+// literal formats texts as a TOML value of type t.
+func (t Type) literal(texts []string) string {
+	switch {
+	case t == Switch, t == Number:
 		return strings.Join(texts, "")
-	}
-	if k.isList() {
-		return tomlList(texts)
+	case t.isStrings():
+		return "[" + strings.Join(lists.Map(texts, tomlString), ", ") + "]"
 	}
 	return tomlString(strings.Join(texts, ""))
-}
-
-func tomlList(texts []string) string {
-	return "[" + strings.Join(lists.Map(texts, tomlString), ", ") + "]"
 }
 
 // tomlString formats a TOML basic string, which has fewer escapes than a Go string.

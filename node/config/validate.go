@@ -20,7 +20,30 @@ type violation struct {
 	path  string
 	entry int    // index in a list
 	text  string // begins with the path
+	key   string // the key to blame in a table; may be empty
 	brief string // only the value and the reason, for an entry of a list; may be empty
+}
+
+// A problem is why a value is invalid. The zero value stands for a valid one.
+type problem struct {
+	key    string // in a table, the key at whose line the problem is reported
+	reason string
+}
+
+// blame returns the problem for a reason at a key, or none if the reason is empty.
+func blame(key, reason string) problem {
+	if reason == "" {
+		return problem{}
+	}
+	return problem{key, reason}
+}
+
+// reasonOf returns the text of err, or "" if it is nil.
+func reasonOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
 
 // An entryError is a violation by one entry of a list.
@@ -74,7 +97,8 @@ func (k Key) violations(c Config) []violation {
 
 	var violations []violation
 	for i, text := range texts {
-		reason := k.check(text)
+		found := k.problem(c, i)
+		reason := found.reason
 		if reason != "" && variableReference.MatchString(text) {
 			reason += " (g2g does not expand variables)"
 		}
@@ -82,10 +106,33 @@ func (k Key) violations(c Config) []violation {
 			reason = "duplicate entry"
 		}
 		if reason != "" {
-			violations = append(violations, k.violation(i, text, reason))
+			v := k.violation(i, text, reason)
+			v.key = found.key
+			violations = append(violations, v)
 		}
 	}
 	return violations
+}
+
+// problem applies the check of k to its value in c. If that is a list, entry is an index in it.
+func (k Key) problem(c Config, entry int) problem {
+	switch field := k.field(&c).(type) {
+	case *string:
+		return problem{reason: k.check.(func(string) string)(*field)}
+	case *[]string:
+		return problem{reason: k.check.(func(string) string)((*field)[entry])}
+	case *time.Duration:
+		return problem{reason: k.check.(func(time.Duration) string)(*field)}
+	case *int:
+		return problem{reason: k.check.(func(int) string)(*field)}
+	case *Bytes:
+		return problem{reason: k.check.(func(Bytes) string)(*field)}
+	case *[]Rule:
+		return k.check.(func(Rule) problem)((*field)[entry])
+	case *[]Handler:
+		return k.check.(func(Handler) problem)((*field)[entry])
+	}
+	return problem{}
 }
 
 // variableReference matches what a shell or a template would have replaced.
@@ -127,12 +174,9 @@ func checkName(text string) string {
 }
 
 // within returns a check for a duration from low to high.
-func within(low, high time.Duration) func(string) string {
-	return func(text string) string {
-		d, err := time.ParseDuration(text)
+func within(low, high time.Duration) func(time.Duration) string {
+	return func(d time.Duration) string {
 		switch {
-		case err != nil:
-			return "invalid duration" // cannot happen: texts come from time.Duration
 		case d < low:
 			return "too short"
 		case d > high:
@@ -143,11 +187,11 @@ func within(low, high time.Duration) func(string) string {
 }
 
 // checkPeriod checks a heartbeat interval, which the member record holds in milliseconds.
-func checkPeriod(text string) string {
-	if d, _ := time.ParseDuration(text); d%time.Millisecond != 0 {
+func checkPeriod(d time.Duration) string {
+	if d%time.Millisecond != 0 {
 		return "not a whole number of milliseconds"
 	}
-	return within(100*time.Millisecond, time.Hour)(text)
+	return within(100*time.Millisecond, time.Hour)(d)
 }
 
 // oneOf returns a check that accepts only the given words.
@@ -212,4 +256,14 @@ func truncateErrors(errs []error) []error {
 		return errs
 	}
 	return append(errs[:maxErrors:maxErrors], fmt.Errorf("and %d more errors", len(errs)-maxErrors))
+}
+
+// crossProxy rejects a memory limit that a single call could exceed.
+func crossProxy(k Key, c Config) []violation {
+	p := c.Proxy.WithDefaults()
+	if least := 4 * (p.MaxMessage + p.Window); p.Memory < least {
+		return []violation{k.violation(0, p.Memory.String(),
+			fmt.Sprintf("proxy.max_message and proxy.window require at least %s", least))}
+	}
+	return nil
 }
