@@ -4,8 +4,12 @@ import (
 	"math/rand/v2"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/nodetest/testenv"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // edit applies a change to the contents of a file. The change "KEY VALUE..." sets a key, and "KEY" alone unsets it.
@@ -132,16 +136,125 @@ func checkEdits(t *testing.T, original string, start Config) {
 	}
 }
 
-// If a setting with a dotted name is pasted where TOML does not allow it, the error says where it belongs.
-func TestPastedSettingIsExplained(t *testing.T) {
-	generated := longFile(t)
-	for file, want := range map[string]string{
-		"log.level = 'debug'\n" + generated: "f:1:1: log.level cannot be set here; write it as level = ... under [log] on line",
-		generated + "log.level = 'debug'\n": "or delete this line and run g2g config set log.level VALUE",
-		"[log]\n[[on]]\n dead.keep = '1h'":  "f:3:2: dead.keep cannot be set here; move it above the first table, which starts on line 1",
+// When an allow list of several lines is edited, the entries that stay keep their lines and comments.
+func TestAllowListKeepsItsComments(t *testing.T) {
+	// In the cases, A, B and C stand for node IDs, and @ for a time after an ID.
+	expand := strings.NewReplacer("A", pki.ID{1}.String(), "B", pki.ID{2}.String(), "C", pki.ID{3}.String(), "@", "@2026-01-02T15:04:05Z").Replace
+	const table = "[[on]]\nevent = ['dead']\nrun = ['//a']\n" // this path is absolute on Windows too
+	// list is the statement before the edit, entries is the new allow list, and want is the statement afterward.
+	for _, c := range []struct{ list, entries, want string }{
+		{"allow = [ # who\n\t# staff\n\t'A', # ann\n\n\t'B' # bob [x]\n] # end\n", "B C",
+			"allow = [ # who\n\t# staff\n\n\t\"B\", # bob [x]\n\t\"C\",\n] # end\n"},
+		{"from = ['A', # ann\n  'B']\n", "A@ B C", "allow = [\"A@\", # ann\n  \"B\",\n  \"C\",\n  ]\n"},
+		{"allow = [\n  'A', 'B' # both\n  ,'*',\n]\n", "B", "allow = [\n  \"B\", # both\n]\n"},
+		{"allow = [\n  'A', # ann\n]\n", "", "allow = [\n]\n"},
 	} {
-		if _, err := Parse([]byte(file), "f"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+		h := Handler{Event: []string{"dead"}, Run: []string{"//a"}, Timeout: handlerTimeout, Allow: Allow(strings.Fields(expand(c.entries))...)}
+		e, err := EditHandler(0, &h)
+		if err != nil {
+			t.Fatal(err)
 		}
+		got, loaded, err := e.Apply([]byte(table+expand(c.list)), "f")
+		if err != nil || string(got) != table+expand(c.want) || !reflect.DeepEqual(loaded.Config.On, []Handler{h}) {
+			t.Errorf("%q: got %q, %v; want %q", c.list, got, err, table+expand(c.want))
+		}
+	}
+}
+
+// randomRule returns a valid route or forward for the named service, with random options.
+func randomRule(random *rand.Rand, kind RuleKind, name string) Rule {
+	p := Rule{Service: name, Address: "127.0.0.1:0"}
+	p.Allow = []AllowList{{}, Allow(), Allow("*"), Allow(someID, otherID)}[random.IntN(4)]
+	if p.Allow.IsSet() && random.IntN(2) == 0 {
+		p.Protocol = ProtocolTCP
+	} else if random.IntN(2) == 0 {
+		p.Balance = BalanceConnection
+	}
+	if kind == Route {
+		p.Address, p.ProxyProtocol, p.NoHealthCheck = "[::1]:9", p.TCP() && random.IntN(2) == 0, random.IntN(2) == 0
+	} else {
+		p.Service += []string{"", "?allow=x", "?zone=eu&protocol=h2"}[random.IntN(3)]
+		p.Pick, p.Wait = []string{"", PickOrder}[random.IntN(2)], random.IntN(2) == 0
+	}
+	return p
+}
+
+// After any series of edits, the file holds exactly the expected rules and all of its comments. The
+// rules also survive the environment and the template.
+func TestEditRules(t *testing.T) {
+	testenv.Long(t)
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, original := range []string{"", string(Template(Default())), longFile(t), "# first\r\n[log]\r\nlevel = 'warn' # last\r\n"} {
+		data, want := []byte(original), map[RuleKind][]Rule{}
+		for range 200 {
+			// Each edit removes the rule for one of four services, and two times out of three adds a new one.
+			kind, name := []RuleKind{Route, Forward}[random.IntN(2)], string(rune('a'+random.IntN(4)))
+			remove := func(p Rule) bool { return p.Name() == name }
+			var add []Rule
+			if random.IntN(3) > 0 {
+				add = append(add, randomRule(random, kind, name))
+			}
+			e, err := EditRules(kind, remove, add...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var loaded Loaded
+			if data, loaded, err = e.Apply(data, "f"); err != nil {
+				t.Fatal(err)
+			}
+			if i := slices.IndexFunc(want[kind], remove); i >= 0 {
+				want[kind] = slices.Replace(want[kind], i, i+1, add...)
+			} else {
+				want[kind] = append(want[kind], add...)
+			}
+			layer, errs := parse(Template(loaded.Config), "template")
+			// WithLive converts the rules to the syntax of the environment and back.
+			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), layer.Apply(Default())} {
+				if len(errs) > 0 || !slices.Equal(c.Routes, want[Route]) || !slices.Equal(c.Forwards, want[Forward]) {
+					t.Fatalf("got %+v and %+v, want %+v: %v", c.Routes, c.Forwards, want, errs)
+				}
+			}
+		}
+		for _, kind := range []RuleKind{Route, Forward} {
+			e, _ := EditRules(kind, func(Rule) bool { return true })
+			data, _, _ = e.Apply(data, "f")
+		}
+		if string(data) != original {
+			t.Errorf("removing every rule did not restore the file:\n%s", data)
+		}
+	}
+}
+
+// A new rule that replaces two for the same service edits the table with the same address in place, and keeps its
+// comments. The other table is deleted.
+func TestReplacedRuleKeepsItsPlaceAndComments(t *testing.T) {
+	const before = `# orders
+[[forward]]
+service = "a.B"
+listen = "127.0.0.1:1"
+
+# search
+[[forward]] # header
+  # about the service
+  service = 'a.B' # keep
+  listen = "localhost:2"
+  pick = "order" # why order
+  allow = [
+    "*", # everyone
+  ]
+  wait = false # was off
+
+[log]
+level = "info"
+`
+	after := strings.NewReplacer(`pick = "order" #`, "#", "wait = false # was off\n", "wait = true # was off\n  protocol = \"tcp\"\n",
+		"[[forward]]\nservice = \"a.B\"\nlisten = \"127.0.0.1:1\"\n", "").Replace(before)
+	e, err := EditRules(Forward, func(Rule) bool { return true },
+		Rule{Service: "a.B", Address: "127.0.0.1:2", Protocol: ProtocolTCP, Allow: Allow("*"), Wait: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, _, err := e.Apply([]byte(before), "f"); string(got) != after {
+		t.Errorf("%v, got:\n%s\nwant:\n%s", err, got, after)
 	}
 }

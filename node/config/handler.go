@@ -287,39 +287,6 @@ func crossHandlers(k Key, c Config) (violations []violation) {
 	return violations
 }
 
-// Warnings describes the settings that are valid but probably not what was intended.
-func (c Config) Warnings() (warnings []string) {
-	checkDates := func(list AllowList) {
-		for _, entry := range list.postdated(time.Now()) {
-			warnings = append(warnings, "the allow entry "+entry+" has a time in the future, so it also disregards evictions that have not happened yet")
-		}
-	}
-
-	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
-		checkDates(rule.Allow)
-		if strings.Contains(rule.Sources+" ", "/0 ") {
-			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
-		}
-
-		changedLimit := c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage
-		if changedLimit && rule.Protocol == ProtocolGRPCApp {
-			warnings = append(warnings, "proxy.max_message does not limit the messages of the grpc-app rule for "+rule.Name()+"; set the limit in its clients and backend")
-		} else if changedLimit && rule.Balance == BalanceConnection {
-			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
-		}
-
-		// The last octal digit applies to other users, and these digits include the write permission.
-		if strings.ContainsAny(rule.SocketMode[max(0, len(rule.SocketMode)-1):], "2367") {
-			warnings = append(warnings, "every user who can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because of socket_mode")
-		}
-	}
-
-	for _, h := range c.On {
-		checkDates(h.Allow)
-	}
-	return warnings
-}
-
 // Matches reports whether h should run for an event. The kind argument is the event's kind, and id
 // is the ID of the node that the event is about. If the event is a broadcast, pass the broadcast's
 // name in the broadcast argument and the sender's ID in id. For other events, leave broadcast

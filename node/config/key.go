@@ -1,7 +1,7 @@
 package config
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -365,49 +365,6 @@ var table = []Key{
 	},
 }
 
-// optional extends a check to accept the empty string, which means no value.
-func optional(check func(string) string) func(string) string {
-	return func(text string) string {
-		if text == "" {
-			return ""
-		}
-		return check(text)
-	}
-}
-
-// numberWithin returns a check for an integer from least to most.
-func numberWithin(least, most int) func(int) string {
-	return func(n int) string {
-		if n < least || n > most {
-			return fmt.Sprintf("not between %d and %d", least, most)
-		}
-		return ""
-	}
-}
-
-func checkTag(text string) string { return reasonOf(pki.CheckTag(text)) }
-
-// crossTags rejects a set of tags that a member record cannot hold.
-func crossTags(k Key, c Config) []violation {
-	tags := slices.Clone(c.Tags)
-	slices.SortFunc(tags, pki.CompareTags)
-	if err := pki.CheckTags(tags); err != nil {
-		return []violation{k.violation(0, strings.Join(c.Tags, ","), err.Error())}
-	}
-	return nil
-}
-
-// WithLive returns a copy of c with its reloadable settings replaced by those of the configuration
-// next. [Key.Live] reports which settings are reloadable.
-func (c Config) WithLive(next Config) Config {
-	for _, k := range table {
-		if k.Live {
-			k.copy(&c, next)
-		}
-	}
-	return c
-}
-
 // isTable reports whether any setting is in a table with the given name.
 func isTable(name string) bool {
 	return slices.ContainsFunc(table, func(k Key) bool { return strings.HasPrefix(k.Path, name+".") })
@@ -424,3 +381,49 @@ func (k Key) isList() bool { return k.Type.isStrings() || k.isTables() }
 
 // isTables reports whether k is a list of tables.
 func (k Key) isTables() bool { return k.Type == Rules || k.Type == Handlers }
+
+// preferred returns k under the path that help teaches and that g2g writes. A renamed setting has two paths, and
+// g2g.toml may have either. [Keys], [Loaded.Entries] and the admin API report the original one, which programs depend on.
+func (k Key) preferred() Key {
+	if k.renamed != "" {
+		k.original = k.id()
+		k.Path = k.renamed
+	}
+	return k
+}
+
+// variable returns the name of the environment variable that sets k.
+func (k Key) variable() string { return envName(k.preferred().Path) }
+
+// id returns the original path of k, which identifies the setting under either name.
+func (k Key) id() string { return cmp.Or(k.original, k.Path) }
+
+// preferredKeys is like Keys, but uses the names that help teaches.
+func preferredKeys() []Key { return lists.Map(Keys(), Key.preferred) }
+
+// spellings holds every setting once for each of its names, and is never modified.
+var spellings = func() []Key {
+	all := slices.Clone(table)
+	for _, k := range table {
+		if k.renamed != "" {
+			all = append(all, k.preferred())
+		}
+	}
+	return all
+}()
+
+// lookUp returns the setting with the given path, under the name that path uses.
+func lookUp(path string) (Key, bool) {
+	for _, k := range spellings {
+		if k.Path == path {
+			return k, true
+		}
+	}
+	return Key{}, false
+}
+
+// idOf returns the id of the setting with the given path, or "" if there is none.
+func idOf(path string) string {
+	k, _ := lookUp(path)
+	return k.id()
+}

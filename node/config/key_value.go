@@ -161,3 +161,14 @@ func formatDuration(d time.Duration) string {
 	}
 	return text
 }
+
+// WithLive returns a copy of c with its reloadable settings replaced by those of the configuration
+// next. [Key.Live] reports which settings are reloadable.
+func (c Config) WithLive(next Config) Config {
+	for _, k := range table {
+		if k.Live {
+			k.copy(&c, next)
+		}
+	}
+	return c
+}

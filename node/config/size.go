@@ -43,16 +43,3 @@ func ParseBytes(text string) (Bytes, error) {
 	}
 	return Bytes(n) * size, nil
 }
-
-// bytesWithin returns a check for a size between least and most. Zero is always valid.
-func bytesWithin(least, most Bytes) func(Bytes) string {
-	return func(n Bytes) string {
-		switch {
-		case n < 0 || n > most:
-			return "larger than " + most.String()
-		case n < least && n != 0:
-			return "smaller than " + least.String()
-		}
-		return ""
-	}
-}

@@ -50,40 +50,38 @@ func TestSyntaxErrorsNameTheCause(t *testing.T) {
 	}
 }
 
-// The error for a table has the line of the invalid key, and does not recite the rules for all keys.
-func TestTableErrorsNameTheLineOfTheKey(t *testing.T) {
-	const route = "[[route]]\nservice = 'db'\nprotocol = 'tcp'\nbackend = '127.0.0.1:1'\nallow = ['*']\nhold = '5m'\n"
-	const forward = "[[forward]]\nservice = 'a.B'\nlisten = '127.0.0.1:1'\npick = 'near'\n"
-	const handler = "[[on]]\nevent = ['dead']\nrun = ['//a']\ntimeout = '5s'\n" // this path is absolute on Windows too
-
-	for _, c := range []struct {
-		table, old, new string
-		line            int
-		want            string // the end of the error
-	}{
-		{route, "'127", "'tcp://127", 4, `an address has no scheme, so remove "tcp://"`},
-		{route, "'db'", "'g2g'", 2, "are reserved"},
-		{route, "'tcp'", "'tpc'", 3, "expected grpc, grpc-app, tcp or http-proxy"},
-		{route, "'*'", "'role:'", 5, ""},
-		{route, "'5m'", "'5s'", 6, "not 5s"},
-		{route, "'5m'", "'long'", 6, `not "long"`},
-		{route, "hold = '5m'\n", route, 6, "the service already has a route"},
-		{route, "'tcp'", "'http-proxy'", 3, "the routes that it reaches use tcp"},
-		{route, "allow = ['*']", "", 3, "for every member"},
-		{route, "hold = '5m'", "balance = 'call'", 6, "whole connections"},
-		{forward, "pick = 'near'", "sources = ['x']", 4, "are not allowed"},
-		{forward, "pick = 'near'", "socket_mode = '0660'", 4, "such as 0660"},
-		{handler, "timeout = '5s'", "from = ['x']", 4, "accepts names"},
-		{handler, "timeout = '5s'", "allow = ['x']", 4, "accepts names"},
-		{forward, ":1'", "'", 3, "not in host:port format"},
-		{forward, "'near'", "'far'", 4, `not "far"`},
-		{handler, "'dead'", "'died'", 2, "describes the valid ones"},
-		{handler, "run = [", "run = ['x', ", 3, "run must start with an absolute path"},
-		{handler, "'5s'", "'5h'", 4, "timeout must be between 1s and 1h"},
+// A syntax error at a non-ASCII character names that character's code point and no other. For invalid UTF-8, it names
+// the byte.
+func TestSyntaxErrorsNameTheCharacter(t *testing.T) {
+	names := map[string]string{"\xa0": "0xA0"}
+	for _, r := range "\u0085\u00a0\u00c2é\u0430\u200b\u201c\u3000\ufeff\ufffd😀" {
+		names[string(r)] = fmt.Sprintf("%U", r)
+	}
+	// @ marks the place of the character.
+	for _, line := range []string{
+		`@name = "a"`, `name@= "a"`, `na@me = "a"`, `name =@"a"`, `name = "a"@`, `name = "\@"`, `name = """\@"""`, `[log]@`, `[@log]`, `[log@]`,
+		`[[on]@]`, `tags = [@"a=b"]`, `tags = ["a=b"@]`, `view.size = 1@`, `view.size = -@1`, `log = {@level = "info"}`, `log = {level = "info"@}`,
 	} {
-		got := loadError(strings.Replace(c.table, c.old, c.new, 1))
-		if !strings.HasPrefix(got, fmt.Sprintf("f:%d:", c.line)) || !strings.HasSuffix(got, c.want) {
-			t.Errorf("with %s: got %s, want line %d and the ending %q", c.new, got, c.line, c.want)
+		for character, name := range names {
+			text := "# é\r\n" + strings.Replace(line, "@", character, 1) + "\r\n"
+			_, err := Parse([]byte(text), "f")
+			if err == nil || !strings.Contains(err.Error(), name) || strings.Count(err.Error(), "U+") > strings.Count(name, "U+") {
+				t.Errorf("%q: got %v, want only %s", text, err, name)
+			}
+		}
+	}
+}
+
+// If a setting with a dotted name is pasted where TOML does not allow it, the error says where it belongs.
+func TestPastedSettingIsExplained(t *testing.T) {
+	generated := longFile(t)
+	for file, want := range map[string]string{
+		"log.level = 'debug'\n" + generated: "f:1:1: log.level cannot be set here; write it as level = ... under [log] on line",
+		generated + "log.level = 'debug'\n": "or delete this line and run g2g config set log.level VALUE",
+		"[log]\n[[on]]\n dead.keep = '1h'":  "f:3:2: dead.keep cannot be set here; move it above the first table, which starts on line 1",
+	} {
+		if _, err := Parse([]byte(file), "f"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

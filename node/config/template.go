@@ -157,17 +157,3 @@ func tomlString(text string) string {
 	b.WriteByte('"')
 	return b.String()
 }
-
-// wrap breaks text between words into lines of at most width bytes that start with prefix.
-func wrap(prefix, text string, width int) string {
-	var b strings.Builder
-	line := prefix
-	for word := range strings.FieldsSeq(text) {
-		if len(line) > len(prefix) && len(line)+len(word) > width {
-			b.WriteString(strings.TrimRight(line, " ") + "\n")
-			line = prefix
-		}
-		line += word + " "
-	}
-	return b.String() + strings.TrimRight(line, " ") + "\n"
-}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // maxErrors limits the problems that one error lists. A 64 KiB file could have thousands.
@@ -266,4 +267,103 @@ func crossProxy(k Key, c Config) []violation {
 			fmt.Sprintf("proxy.max_message and proxy.window require at least %s", least))}
 	}
 	return nil
+}
+
+// optional extends a check to accept the empty string, which means no value.
+func optional(check func(string) string) func(string) string {
+	return func(text string) string {
+		if text == "" {
+			return ""
+		}
+		return check(text)
+	}
+}
+
+// numberWithin returns a check for an integer from least to most.
+func numberWithin(least, most int) func(int) string {
+	return func(n int) string {
+		if n < least || n > most {
+			return fmt.Sprintf("not between %d and %d", least, most)
+		}
+		return ""
+	}
+}
+
+func checkTag(text string) string { return reasonOf(pki.CheckTag(text)) }
+
+// crossTags rejects a set of tags that a member record cannot hold.
+func crossTags(k Key, c Config) []violation {
+	tags := slices.Clone(c.Tags)
+	slices.SortFunc(tags, pki.CompareTags)
+	if err := pki.CheckTags(tags); err != nil {
+		return []violation{k.violation(0, strings.Join(c.Tags, ","), err.Error())}
+	}
+	return nil
+}
+
+// bytesWithin returns a check for a size between least and most. Zero is always valid.
+func bytesWithin(least, most Bytes) func(Bytes) string {
+	return func(n Bytes) string {
+		switch {
+		case n < 0 || n > most:
+			return "larger than " + most.String()
+		case n < least && n != 0:
+			return "smaller than " + least.String()
+		}
+		return ""
+	}
+}
+
+// checkRelay returns why text is not a valid entry of relay.use, or "" if it is one.
+func checkRelay(text string) string {
+	if slices.Contains([]string{"true", "false", "on", "off", "yes", "no"}, text) {
+		return "not a switch; to mean a node with this name, give its ID"
+	}
+	if _, err := pki.ParseID(text); err != nil && pki.CheckName(text) != nil {
+		return "not a node name or a full node ID"
+	}
+	return ""
+}
+
+// crossRelays rejects a relay.use list that combines "auto" or "none" with other entries.
+func crossRelays(k Key, c Config) []violation {
+	for i, use := range c.Relay.Use {
+		if (use == RelayAuto || use == RelayNone) && len(c.Relay.Use) > 1 {
+			return []violation{k.violation(i, use, "must be the only entry")}
+		}
+	}
+	return nil
+}
+
+// Warnings describes the settings that are valid but probably not what was intended.
+func (c Config) Warnings() (warnings []string) {
+	checkDates := func(list AllowList) {
+		for _, entry := range list.postdated(time.Now()) {
+			warnings = append(warnings, "the allow entry "+entry+" has a time in the future, so it also disregards evictions that have not happened yet")
+		}
+	}
+
+	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
+		checkDates(rule.Allow)
+		if strings.Contains(rule.Sources+" ", "/0 ") {
+			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
+		}
+
+		changedLimit := c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage
+		if changedLimit && rule.Protocol == ProtocolGRPCApp {
+			warnings = append(warnings, "proxy.max_message does not limit the messages of the grpc-app rule for "+rule.Name()+"; set the limit in its clients and backend")
+		} else if changedLimit && rule.Balance == BalanceConnection {
+			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
+		}
+
+		// The last octal digit applies to other users, and these digits include the write permission.
+		if strings.ContainsAny(rule.SocketMode[max(0, len(rule.SocketMode)-1):], "2367") {
+			warnings = append(warnings, "every user who can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because of socket_mode")
+		}
+	}
+
+	for _, h := range c.On {
+		checkDates(h.Allow)
+	}
+	return warnings
 }

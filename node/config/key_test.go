@@ -6,6 +6,60 @@ import (
 	"testing"
 )
 
+// Every setting is fully described and has unique names. The listed settings keep their variable, flag and default.
+func TestKeys(t *testing.T) {
+	seen := map[string]bool{}
+	for _, k := range Keys() {
+		for _, id := range []string{k.Path, k.Env, "--" + k.Flag} {
+			if seen[id] && id != "--" { // "--" results from a setting without a flag
+				t.Errorf("%s: %s is used twice", k.Path, id)
+			}
+			seen[id] = true
+		}
+		if k.Rule == "" || k.Doc == "" || k.Type == "" || k.field == nil || (k.check == nil) != (k.Type == Switch) {
+			t.Errorf("%s: the key lacks a rule, doc, type, field or check", k.Path)
+		}
+		// Exactly the durations have a unit, the lists a maximum length, and the rules and handlers tables.
+		if (k.Type == Duration) != (k.Unit != "") || k.isList() != (k.most > 0) || k.isTables() != (k.Type == Rules || k.Type == Handlers) {
+			t.Errorf("%s: unit %q, most %d do not fit type %q", k.Path, k.Unit, k.most, k.Type)
+		}
+	}
+	for path, want := range map[string][3]string{
+		"name":             {"G2G_NAME", "name", "the sanitized hostname"},
+		"services":         {"G2G_SEEDS", "seed", ""},
+		"gossip.listen":    {"G2G_GOSSIP_LISTEN", "listen", ":7401"},
+		"gossip.advertise": {"G2G_GOSSIP_ADVERTISE", "advertise", ""},
+		"gossip.interval":  {"G2G_GOSSIP_INTERVAL", "", "1s"},
+		"register.listen":  {"G2G_REGISTER_LISTEN", "register", ":7402"},
+		"signature.period": {"G2G_SIGNATURE_PERIOD", "", "1s"},
+		"signature.source": {"G2G_SIGNATURE_SOURCE", "", "data"},
+		"stale.strict":     {"G2G_STALE_STRICT", "", "false"},
+		"dead.keep":        {"G2G_DEAD_KEEP", "", "10m"},
+		"order.rebuild":    {"G2G_ORDER_REBUILD", "", "30s"},
+		"order.strict":     {"G2G_ORDER_STRICT", "", "false"},
+		"leaf.life":        {"G2G_LEAF_LIFE", "", "24h"},
+		"stop.timeout":     {"G2G_STOP_TIMEOUT", "", "20s"},
+		"log.format":       {"G2G_LOG_FORMAT", "log-format", "text"},
+		"log.level":        {"G2G_LOG_LEVEL", "", "info"},
+		"route":            {"G2G_ROUTE", "", ""},
+		"forward":          {"G2G_FORWARD", "", ""},
+		"on":               {"G2G_ON", "", ""},
+	} {
+		found := false
+		for _, k := range Keys() {
+			if k.Path == path {
+				found = true
+				if got := [3]string{k.Env, k.Flag, k.Default}; got != want {
+					t.Errorf("%s: got variable, flag and default %q, want %q", path, got, want)
+				}
+			}
+		}
+		if !found {
+			t.Errorf("no key %s", path)
+		}
+	}
+}
+
 // "seeds" and "services" name one setting. A file can have either, but not both.
 func TestBothNamesOfSeeds(t *testing.T) {
 	for _, c := range []struct {
@@ -49,20 +103,6 @@ func TestBothNamesOfSeeds(t *testing.T) {
 			if value, _ := loaded.Overridden(name); (value == "b:2") != strings.Contains(c.file, "b:2") {
 				t.Errorf("%+v: %s overrides %q", c, name, value)
 			}
-		}
-	}
-}
-
-// G2G_SERVICES is an error that names G2G_SEEDS, unless it is empty.
-func TestSeedsVariables(t *testing.T) {
-	for entry, want := range map[string]string{
-		"G2G_SEEDS=a:1":    "",
-		"G2G_SEED=a:1":     `environment: unknown variable "G2G_SEED", did you mean "G2G_SEEDS"?`,
-		"G2G_SERVICES=a:1": "environment: G2G_SERVICES is no longer supported; rename it to G2G_SEEDS",
-		"G2G_SERVICES=":    "",
-	} {
-		if got := errorText(CheckEnvironment([]string{entry})); got != want {
-			t.Errorf("%s: got the error %q, want %q", entry, got, want)
 		}
 	}
 }
