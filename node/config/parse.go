@@ -156,7 +156,8 @@ func (d *decoder) appendTable(k Key, t value) (entry int, ok bool) {
 	if !d.fill(k, p.keys(RuleKind(k.Path)), t) {
 		return 0, false
 	}
-	if local, written := t.keys.key(localKey); written && p.alwaysLocal() {
+	local, written := t.keys.key(localKey)
+	if written && p.alwaysLocal() {
 		d.fail(local.start, p.localDoesNotApply())
 		return 0, false
 	}

@@ -309,16 +309,6 @@ func startsWithOption(query string) bool {
 	return findKey(new(Rule).options(), name).field != nil
 }
 
-// tagsReadAsOptions reports whether parseRule would take the end of the tags of p for its options, as in
-// a.B?x=y?allow=z. The clients of the admin API could then not read the rule.
-func (p Rule) tagsReadAsOptions() bool {
-	if strings.Count(p.Service, "?") < 2 {
-		return false
-	}
-	parsed, err := parseRule(p.text())
-	return err != nil || parsed.Service != p.Service
-}
-
 // parseOptions sets the options in a query of the form name=value+value&name=value.
 func (p *Rule) parseOptions(query string) error {
 	options := p.options()

@@ -53,6 +53,7 @@ func (kind RuleKind) check(p Rule) problem {
 		p.checkSources(),
 		p.checkSocketMode(),
 		blame(kind.addressKey(), kind.checkAddress(p)),
+		p.checkText(),
 	)
 }
 
@@ -87,9 +88,6 @@ func (p Rule) checkSelector() string {
 	isLabel := name == strings.ToLower(name) && !strings.Contains(name, ".") && len(name) <= maxLabel
 	if isProxy && !isLabel {
 		return fmt.Sprintf("a host name cannot select a service with dots, capitals or more than %d characters; use a tcp forward", maxLabel)
-	}
-	if p.tagsReadAsOptions() {
-		return `a tag's value has "?" before the name of an option, which is ambiguous; write the "?" as %3F`
 	}
 	return ""
 }
@@ -190,6 +188,7 @@ func (p Rule) checkSources() problem {
 	return problem{}
 }
 
+// checkSocketMode checks the permissions of a forward's Unix socket.
 func (p Rule) checkSocketMode() problem {
 	if p.SocketMode != "" && (p.Socket() == "" || !socketMode.MatchString(p.SocketMode)) {
 		return problem{socketModeKey, "socket_mode requires a unix: address, and octal permissions that let the owner read and write, such as 0660"}
@@ -259,6 +258,18 @@ func (p Rule) checkMembers() string {
 		return "pick does not apply to members:PORT, where each address leads to one member"
 	}
 	return ""
+}
+
+// checkText checks that the tags of an otherwise valid rule do not read as its options, as they do in a.B?x=y?allow=z.
+// The clients of the admin API, which receive the rule as text, would misread it.
+func (p Rule) checkText() problem {
+	if strings.Count(p.Service, "?") < 2 {
+		return problem{}
+	}
+	if parsed, _ := parseRule(p.text()); parsed.Service != p.Service {
+		return problem{serviceKey, `a tag's value has "?" before the name of an option, which is ambiguous; write the "?" as %3F`}
+	}
+	return problem{}
 }
 
 // crossRoutes rejects two backends for one service, and a backend that is one of this node's
