@@ -208,8 +208,7 @@ func TestEditRules(t *testing.T) {
 				want[kind] = append(want[kind], add...)
 			}
 			layer, errs := parse(Template(loaded.Config), "template")
-			// WithLive converts the rules to the syntax of the environment and back.
-			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), layer.Apply(Default())} {
+			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), throughText(loaded.Config), layer.Apply(Default())} {
 				if len(errs) > 0 || !slices.Equal(c.Routes, want[Route]) || !slices.Equal(c.Forwards, want[Forward]) {
 					t.Fatalf("got %+v and %+v, want %+v: %v", c.Routes, c.Forwards, want, errs)
 				}

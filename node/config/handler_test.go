@@ -59,8 +59,8 @@ func TestHandlers(t *testing.T) {
 	}
 }
 
-// A handler of member events matches every member without a list, and none with an empty one. Both survive a reload and
-// the template.
+// A handler of member events matches every member without a list, and none with an empty one. Both survive a reload, the
+// text form and the template.
 func TestHandlerAllowList(t *testing.T) {
 	id := pki.ID{1}.String()
 	for list, want := range map[string][2]bool{ // whether it matches id, and another member
@@ -71,7 +71,7 @@ func TestHandlerAllowList(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := Default().WithLive(layer.Apply(Default()))
+		c := throughText(Default().WithLive(layer.Apply(Default())))
 		if got := [2]bool{c.On[0].Matches("dead", "", id), c.On[0].Matches("dead", "", pki.ID{2}.String())}; got != want {
 			t.Errorf("%q matches %v, want %v", list, got, want)
 		}

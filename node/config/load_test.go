@@ -329,3 +329,12 @@ func TestSetTablesReadsEntries(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+// throughText converts the rules and handlers of c to the syntax of the environment and back.
+func throughText(c Config) Config {
+	parsed := Default()
+	for _, e := range (Loaded{Config: c}).Entries() {
+		_ = parsed.SetTables(e.Key, e.Value) // fails for the settings that are not tables
+	}
+	return parsed
+}
