@@ -34,7 +34,7 @@ import (
 var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
 // inManual returns the path of a file of the manual, given its name within docs.
-func inManual(name string) string { return filepath.Join("../../../docs", name) }
+func inManual(name string) string { return filepath.Join("..", "..", "..", "docs", name) }
 
 // userLimits are the limits that a user can meet. Those of input files are literals, because they belong to the
 // command. Its TestLimitsAreDocumented checks them.
