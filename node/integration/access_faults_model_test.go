@@ -67,10 +67,10 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 // listsRemoval reports whether the listings of x show the victim as evicted or without the role.
 func (m *removalModel) listsRemoval(x, victim *removalMember) bool {
 	if victim.evicted {
-		audit := testutil.Must(x.parts.Admin().Audit(m.t.Context(), false))
+		audit := testutil.Must(x.parts.Evictor.Audit(m.t.Context(), false))
 		return slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool { return v.Node == victim.id && v.Out })
 	}
-	found := testutil.Must(x.parts.Admin().Admissions(m.t.Context(), victim.id.String())).Members
+	found := testutil.Must(x.parts.Evictor.Admissions(m.t.Context(), victim.id.String())).Members
 	return len(found) == 1 && found[0].Roles.Roles.IsZero()
 }
 

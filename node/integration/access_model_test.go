@@ -397,7 +397,7 @@ func (m *accessModel) change(target *modelMember) {
 // checkListing calls every running server with the credentials of each node that is listed as evicted, and checks that
 // the server refuses the call.
 func (m *accessModel) checkListing() {
-	audit := testutil.Must(m.pick(m.isActive).parts.Admin().Audit(context.Background(), true))
+	audit := testutil.Must(m.pick(m.isActive).parts.Evictor.Audit(context.Background(), true))
 	for _, x := range m.members {
 		if !slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool {
 			listed := v.Status == access.Enforced || v.Status == access.Unverified

@@ -27,7 +27,7 @@ import (
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
 func (tn *testNode) admissions(peer string) core.Admissions {
-	return testutil.Must(tn.parts.Admin().Admissions(context.Background(), peer))
+	return testutil.Must(tn.parts.Evictor.Admissions(context.Background(), peer))
 }
 
 // A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
@@ -122,14 +122,14 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 
 			// The root reaches no peer, so revoking the token needs Force.
-			if _, err := root.parts.Admin().ApplyRevocation(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
+			if _, err := root.parts.Evictor.ApplyRevocation(ctx, revoke); !errors.Is(err, node.ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
-			if result := testutil.Must(root.parts.Admin().ApplyRevocation(ctx, revoke)); len(result.Warnings) != 2 {
+			if result := testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, revoke)); len(result.Warnings) != 2 {
 				t.Errorf("forced revocation: got warnings %q, want 2", result.Warnings)
 			}
-			if testutil.Must(root.parts.Admin().Audit(ctx, true)).Gap == "" {
+			if testutil.Must(root.parts.Evictor.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
 			}
 
@@ -157,7 +157,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		}
 		byFounderKey := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
-			if _, err := nodes[1].parts.Admin().ApplyRevocation(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
+			if _, err := nodes[1].parts.Evictor.ApplyRevocation(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
 			}
 		}
@@ -177,7 +177,7 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nodes := []*testNode{root, target, child, stolen}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
-		rule := root.parts.Admin().ApplyRevocation
+		rule := root.parts.Evictor.ApplyRevocation
 		plan := testutil.Must(rule(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
@@ -211,7 +211,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(root.parts.Admin().ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -36,7 +35,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 func (tn *testNode) onlineBackup() []byte {
 	tn.nw.t.Helper()
 	archive := &slowArchive{nw: tn.nw}
-	testutil.NoError(tn.nw.t, tn.parts.Admin().Backup(context.Background(), archive, admin.BackupOptions{}))
+	testutil.NoError(tn.nw.t, tn.parts.Backup(context.Background(), archive, store.BackupOptions{}))
 	return archive.Bytes()
 }
 
@@ -92,7 +91,7 @@ func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, len(nodes)-1)
 		nw.waitForSamples(5*time.Minute, nodes, total)
 		nodes = append(nodes, nw.joinServer(9, n1))
-		testutil.Must(n1.parts.Admin().ClearData(ctx, false)) // this also deletes the samples that n1 loaded after the backup
+		testutil.Must(n1.parts.Replicator.Clear(false)) // this also deletes the samples that n1 loaded after the backup
 		nw.waitForSamples(5*time.Minute, nodes, 0)
 		stopAll(nodes)
 	})
@@ -202,7 +201,7 @@ func TestBackupOnAFullDisk(t *testing.T) {
 		defer undo()
 		full.Store(true)
 		for _, want := range []error{node.ErrNoRoom, nil} {
-			err := founder.parts.Admin().Backup(context.Background(), io.Discard, admin.BackupOptions{})
+			err := founder.parts.Backup(context.Background(), io.Discard, store.BackupOptions{})
 			if diskError := founder.status().GetDiskError(); !errors.Is(err, want) || diskError == "" {
 				t.Errorf("got the error %v and the status %q, want %v and a disk error", err, diskError, want)
 			}

@@ -33,8 +33,7 @@ func TestNamesInAnyCase(t *testing.T) {
 			testutil.NoError(t, listener.Close())
 		}
 
-		client, stop := f.serveAdmin()
-		defer stop()
+		client := f.adminClient()
 		members, err := client.Members(ctx, &adminpb.MembersRequest{Peer: "N1"})
 		testutil.NoError(t, err)
 		if got, err := members.Recv(); len(got.GetPeers()) != 1 {

@@ -3,7 +3,6 @@ package integration
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -12,14 +11,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/base"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -44,36 +39,13 @@ func (tn *testNode) states() string {
 // status returns the node's own status from the admin API.
 func (tn *testNode) status() *adminpb.Self {
 	tn.nw.t.Helper()
-	client, stop := tn.serveAdmin()
+	client, stop := tn.serveAdmin(tn.parts.AdminConfig())
 	defer stop()
 	s, err := client.Show(context.Background(), &adminpb.ShowRequest{})
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
 	return s.GetSelf()
-}
-
-// serveAdmin serves the node's admin API until stop is called.
-func (tn *testNode) serveAdmin() (client adminpb.AdminClient, stop func()) {
-	tn.nw.t.Helper()
-	l, err := tn.host.Listen(":0")
-	if err != nil {
-		tn.nw.t.Fatal(err)
-	}
-	ring := core.NewEventRing()
-	server := admin.NewServer(tn.parts.Admin(), ring, admin.NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(l) }()
-	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithContextDialer(tn.host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		tn.nw.t.Fatal(err)
-	}
-	return adminpb.NewAdminClient(conn), func() {
-		_ = conn.Close()
-		server.Stop()
-		<-served
-		ring.Close()
-	}
 }
 
 // forbidListen fails the test if the node opens a port.

@@ -326,7 +326,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
-		_, keepErr := founder.parts.Admin().ApplyRevocation(context.Background(),
+		_, keepErr := founder.parts.Evictor.ApplyRevocation(context.Background(),
 			core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, node.ErrUnreachable) || !errors.Is(keepErr, node.ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)

@@ -335,7 +335,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 					})
 				}
 
-				plan := testutil.Must(root.parts.Admin().ApplyRevocation(nw.t.Context(), core.RevocationRequest{
+				plan := testutil.Must(root.parts.Evictor.ApplyRevocation(nw.t.Context(), core.RevocationRequest{
 					RevocationRequest: gossip.RevocationRequest{Peer: signerID, KeepOthers: true},
 				}))
 				nw.settle()

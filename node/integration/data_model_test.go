@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
@@ -131,7 +130,7 @@ func (m *dataModel) change(o *dataOrigin) {
 	o.must, o.may = valueSet{}, valueSet{}
 	o.spread, o.ghosts = nil, nil
 	if op == 4 {
-		testutil.Must(o.parts.Admin().ClearData(ctx, false))
+		testutil.Must(o.parts.Replicator.Clear(false))
 		return
 	}
 	testutil.Must(o.ReplaceData(ctx, o.readFile))
@@ -154,7 +153,7 @@ func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 // backUp replaces the origin's backup. One backup in four omits the samples.
 func (m *dataModel) backUp(o *dataOrigin) {
 	var archive bytes.Buffer
-	testutil.NoError(m.t, o.parts.Admin().Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
+	testutil.NoError(m.t, o.parts.Backup(context.Background(), &archive, store.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
 	o.backup = archive.Bytes()
 }
 

@@ -345,7 +345,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 		return err
 	}
 	p.token = token.ID()
-	if err := tn.parts.Admin().AddSeed(ctx, "mesh.example:7401"); err != nil {
+	if err := tn.parts.Dialer.AddSeed(ctx, "mesh.example:7401"); err != nil {
 		return err
 	}
 	p.services = []string{"mesh.example:7401"}
@@ -365,7 +365,7 @@ func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	}
 	p.revoked = true
 	p.services = nil // a failed removal may or may not have taken effect
-	err = tn.parts.Admin().RemoveSeed(ctx, "mesh.example:7401")
+	err = tn.parts.Dialer.RemoveSeed(ctx, "mesh.example:7401")
 	if err == nil {
 		nw.advance(6 * time.Second) // the address cache is saved
 	}
@@ -384,7 +384,7 @@ func (p *acknowledged) expectKept(fault *diskFault, tn *testNode) {
 		tn.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
 			fault, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
-	list, err := tn.parts.Admin().SeedAddresses(context.Background())
+	list, err := tn.parts.Dialer.Seeds(context.Background())
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 		n.cfg.Seeds = f.cfg.Gossip.Advertise
 		n.start()
 		nw.waitFor(15*time.Second, "the seed address leads to the founder", func() bool {
-			list, err := n.parts.Admin().SeedAddresses(context.Background())
+			list, err := n.parts.Dialer.Seeds(context.Background())
 			return err == nil && list[0].Last == f.ID()
 		})
 		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
@@ -110,11 +110,11 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 
 		// With its peer gone, the node gets its own address as a second seed.
 		founder.stop()
-		if err := n.parts.Admin().AddSeed(context.Background(), "10.0.0.2:7401"); err != nil {
+		if err := n.parts.Dialer.AddSeed(context.Background(), "10.0.0.2:7401"); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Minute, "the isolated node reports one seed address as itself and the shared name as failing", func() bool {
-			list, err := n.parts.Admin().SeedAddresses(context.Background())
+			list, err := n.parts.Dialer.Seeds(context.Background())
 			return err == nil && list[0].Self && !list[1].Self && list[1].Error != ""
 		})
 		n.stop()

@@ -173,7 +173,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
 		byPrefix := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: token.ID().String()[:6]}}
-		if _, err := f.parts.Admin().ApplyRevocation(context.Background(), byPrefix); err != nil {
+		if _, err := f.parts.Evictor.ApplyRevocation(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
 		for _, evicted := range []*testNode{user1, user2, descendant} {
@@ -199,7 +199,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
 		req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
-		planned, err := n1.parts.Admin().ApplyRevocation(context.Background(), req)
+		planned, err := n1.parts.Evictor.ApplyRevocation(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -207,7 +207,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n1.parts.Admin().ApplyRevocation(context.Background(), core.RevocationRequest{Signed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Evictor.ApplyRevocation(context.Background(), core.RevocationRequest{Signed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -285,7 +285,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			}
 			token := n1.newToken(node.NominateRequest{})
 			nw.settle()
-			if _, err := founder.parts.Admin().ApplyRevocation(context.Background(),
+			if _, err := founder.parts.Evictor.ApplyRevocation(context.Background(),
 				core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
@@ -378,7 +378,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := tn.parts.Admin().ApplyRevocation(context.Background(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Evictor.ApplyRevocation(context.Background(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, Force: true}})
 	return err
 }
 

@@ -18,7 +18,7 @@ import (
 func (tn *testNode) forget(id pki.ID) core.Forgotten {
 	t := tn.nw.t
 	t.Helper()
-	f, err := tn.parts.Admin().Forget(t.Context(), []pki.ID{id})
+	f, err := tn.parts.Queries.Forget(t.Context(), []pki.ID{id})
 	testutil.NoError(t, err)
 	return f
 }

@@ -109,7 +109,7 @@ func (tn *testNode) expectDurableRequestsFail(unused pki.TokenID, cause error) {
 	_, rotateErr := tn.Rotate(ctx, true)
 	for what, err := range map[string]error{
 		"nominate": nominateErr, "revoke": revokeErr, "revoke certificates": rotateErr,
-		"add a seed address": tn.parts.Admin().AddSeed(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
+		"add a seed address": tn.parts.Dialer.AddSeed(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
 	} {
 		if !errors.Is(err, node.ErrNoRoom) || !strings.Contains(err.Error(), cause.Error()) {
 			t.Errorf("%s: got %v, want ErrNoRoom with the cause %q", what, err, cause)
@@ -134,7 +134,7 @@ func TestRequestFindsTheDiskFull(t *testing.T) {
 		full, undo := founder.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		if err := founder.parts.Admin().AddSeed(context.Background(), "mesh.example:7401"); !errors.Is(err, node.ErrNoRoom) {
+		if err := founder.parts.Dialer.AddSeed(context.Background(), "mesh.example:7401"); !errors.Is(err, node.ErrNoRoom) {
 			t.Errorf("AddService: got %v, want ErrNoRoom", err)
 		}
 		full.Store(false)

@@ -234,7 +234,7 @@ func TestWhatEndsAHeldSession(t *testing.T) {
 		"a drain": func(n *heldNetwork) { n.editRoute(func(p *config.Rule) { p.Drain = true }) },
 		"a stop": func(n *heldNetwork) {
 			began := time.Now()
-			stopped := n.provider.parts.Admin()
+			stopped := n.provider.parts
 			n.provider.stop()
 			losses := testutil.Must(stopped.AwaitLosses(n.t.Context()))
 			if took := time.Since(began); took > 5*time.Second || losses.Absent != 1 {
@@ -242,7 +242,7 @@ func TestWhatEndsAHeldSession(t *testing.T) {
 			}
 		},
 		"forget": func(n *heldNetwork) {
-			testutil.Must(n.founder.parts.Admin().Forget(n.t.Context(), []pki.ID{n.caller.ID()}))
+			testutil.Must(n.founder.parts.Queries.Forget(n.t.Context(), []pki.ID{n.caller.ID()}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

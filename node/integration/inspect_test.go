@@ -28,7 +28,7 @@ var followRequest = testutil.Must(proto.Marshal(&adminpb.EventsRequest{Follow: t
 
 // serveInspectors makes the running node answer as it would without Options.NoAdmin, which all test nodes have.
 func (tn *testNode) serveInspectors() {
-	tn.parts.Inspection.Answer = admin.ReadOnly(tn.parts.Admin(), tn.parts.Events.Ring, admin.NewHistory())
+	tn.parts.Inspection.Answer = admin.ReadOnly(tn.parts.AdminConfig())
 }
 
 // inspect calls a method of a member, and passes each whole reply to take.

@@ -21,16 +21,16 @@ import (
 // stoppableMethods calls each method that can return ErrStopped, except Reload, which needs the node's settings.
 var stoppableMethods = map[string]func(context.Context, *testNode) error{
 	"AddService": func(ctx context.Context, n *testNode) error {
-		return n.parts.Admin().AddSeed(ctx, "mesh.example:7401")
+		return n.parts.Dialer.AddSeed(ctx, "mesh.example:7401")
 	},
 	"RemoveService": func(ctx context.Context, n *testNode) error {
-		return n.parts.Admin().RemoveSeed(ctx, "mesh.example:7401")
+		return n.parts.Dialer.RemoveSeed(ctx, "mesh.example:7401")
 	},
-	"Services": func(ctx context.Context, n *testNode) error { _, err := n.parts.Admin().SeedAddresses(ctx); return err },
+	"Services": func(ctx context.Context, n *testNode) error { _, err := n.parts.Dialer.Seeds(ctx); return err },
 	"DataStat": func(ctx context.Context, n *testNode) error { _, err := n.DataStat(ctx); return err },
 	"DrawData": func(ctx context.Context, n *testNode) error { _, err := n.DrawData(ctx, 1); return err },
 	"ClearData": func(ctx context.Context, n *testNode) error {
-		_, err := n.parts.Admin().ClearData(ctx, false)
+		_, err := n.parts.Replicator.Clear(false)
 		return err
 	},
 	"ReplaceData": func(ctx context.Context, n *testNode) error {
@@ -73,7 +73,7 @@ var stoppableMethods = map[string]func(context.Context, *testNode) error{
 	},
 	"Rotate": func(ctx context.Context, n *testNode) error { _, err := n.Rotate(ctx, false); return err },
 	"ShowSignature": func(ctx context.Context, n *testNode) error {
-		_, err := n.parts.Admin().ShowSignature(ctx, node.ID{})
+		_, err := n.parts.Heartbeat.Show(ctx, node.ID{})
 		return err
 	},
 }

@@ -102,7 +102,7 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 			return strings.Contains(strings.Join(result.Warnings, "\n"), "may not enforce the change: old;")
 		}
 		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
-		if !namesOld(testutil.Must(root.parts.Admin().ChangeRoles(context.Background(), core.RolesRequest{RoleRequest: change}))) {
+		if !namesOld(testutil.Must(root.parts.Evictor.SetRoles(context.Background(), core.RolesRequest{RoleRequest: change}))) {
 			t.Error("a change of roles does not warn of the old member")
 		}
 

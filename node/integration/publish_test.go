@@ -52,7 +52,7 @@ func (tn *testNode) peerRecord(t *testing.T, id pki.ID) *gossip.Peer {
 // sequence returns the sequence number of the node's own data signature, which advances with each heartbeat.
 func (tn *testNode) sequence(t *testing.T) uint64 {
 	t.Helper()
-	s, err := tn.parts.Admin().ShowSignature(context.Background(), pki.ID{})
+	s, err := tn.parts.Heartbeat.Show(context.Background(), pki.ID{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestCorruptSamplesStopHeartbeats(t *testing.T) {
 		if after := a.sequence(t); after < before+4 || after > before+6 {
 			t.Errorf("in 5s, the heartbeat sequence went from %d to %d, want about 5 more", before, after)
 		}
-		s, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{})
+		s, err := a.parts.Heartbeat.Show(context.Background(), pki.ID{})
 		if err != nil || s.Count != 2 || s.Mean[0] != 2 {
 			t.Fatalf("ShowSignature = %+v, %v; want 2 samples with a first mean of 2", s, err)
 		}
@@ -142,7 +142,7 @@ func TestApplicationPublishes(t *testing.T) {
 		if peer == nil || !peer.Comparable || peer.Divergence <= 0 || len(peer.Summary.Mean) != 128 {
 			t.Fatalf("got peer %+v, want a comparable signature with a positive divergence and a summary of 128 means", peer)
 		}
-		s, err := a.parts.Admin().ShowSignature(context.Background(), b.ID())
+		s, err := a.parts.Heartbeat.Show(context.Background(), b.ID())
 		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Divergence-peer.Divergence) > 0.1 {
 			t.Errorf("ShowSignature = %+v, %v; want the full published signature", s, err)
 		}
@@ -172,7 +172,7 @@ func TestApplicationPublishes(t *testing.T) {
 				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
-		if _, err := a.parts.Admin().ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, core.ErrInvalid) {
+		if _, err := a.parts.Heartbeat.Show(context.Background(), pki.ID{1}); !errors.Is(err, core.ErrInvalid) {
 			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
 	})
@@ -237,7 +237,7 @@ func (tn *testNode) publishMean(mean float64) uint64 {
 // expectPublished checks the node's latest heartbeat, and the mean of its data signature.
 func (tn *testNode) expectPublished(when string, sequence uint64, mean float32) {
 	tn.nw.t.Helper()
-	s := testutil.Must(tn.parts.Admin().ShowSignature(tn.nw.t.Context(), pki.ID{}))
+	s := testutil.Must(tn.parts.Heartbeat.Show(tn.nw.t.Context(), pki.ID{}))
 	if s.Sequence != sequence || s.Mean[0] != mean {
 		tn.nw.t.Errorf("%s: got sequence %d and mean %v, want %d and %v", when, s.Sequence, s.Mean[0], sequence, mean)
 	}

@@ -2,15 +2,20 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A relay passes its answer on while it waits for a slow peer. The answer counts once, whether or not the rest of the
@@ -79,8 +84,8 @@ func TestQueryOfAStoppingNodeFails(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
-		_, err := nodes[0].parts.Admin().Query(nw.t.Context(), node.Query{Name: "slow", Budget: 20 * time.Second})
-		if !errors.Is(err, node.ErrStopped) {
+		_, err := nodes[0].adminClient().Query(nw.t.Context(), &adminpb.QueryRequest{Name: "slow", TimeoutMs: 20_000})
+		if status.Code(err) != codes.Unavailable || !core.HasReason(err, reason.Stopped) {
 			t.Errorf("got error %v, want %v", err, node.ErrStopped)
 		}
 		nw.advance(time.Minute)

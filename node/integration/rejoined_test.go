@@ -152,7 +152,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(root.parts.Admin().ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.

@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // reloads lists the settings that a reload applies, with a change to each and a check that it has taken effect. An
@@ -27,7 +30,7 @@ var reloads = map[string]struct {
 	"services": {
 		func(c *config.Config) { c.Seeds = []string{"mesh.example:7401"} },
 		func(f, n *testNode) bool {
-			list, err := n.parts.Admin().SeedAddresses(context.Background())
+			list, err := n.parts.Dialer.Seeds(context.Background())
 			return err == nil && len(list) == 1 && list[0].Origin == "config" && list[0].Visits > 0 && len(f.peer(n.ID()).Seeds) == 1
 		},
 	},
@@ -127,7 +130,7 @@ func TestReloadRefusals(t *testing.T) {
 		if now := f.parts.Self.MemberRecord(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Seeds) > 0 {
 			t.Errorf("a refused configuration changed the member record: %+v", now)
 		}
-		if err := f.parts.Admin().AddSeed(context.Background(), "added.example:7401"); err != nil {
+		if err := f.parts.Dialer.AddSeed(context.Background(), "added.example:7401"); err != nil {
 			t.Error(err)
 		}
 
@@ -167,11 +170,13 @@ func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
 		cfg := f.cfg
 		cfg.Name = "renamed"
 		f.reload(cfg)
-		_, err := f.parts.Admin().ReloadConfig(context.Background())
+		api := f.adminClient()
+		_, err := api.Reload(nw.t.Context(), &adminpb.ReloadRequest{})
 		expectErrorContains(t, err, "does not support reloading")
-		got := f.parts.Admin().Config()
-		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
-		if got.Reloadable || !slices.Contains(got.Settings, want) {
+		got := testutil.Must(api.Config(nw.t.Context(), &adminpb.ConfigRequest{}))
+		want := &adminpb.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
+		isWanted := func(s *adminpb.Setting) bool { return proto.Equal(s, want) }
+		if got.GetReloadable() || !slices.ContainsFunc(got.GetSettings(), isWanted) {
 			t.Errorf("Config() = %+v, want it not reloadable and with %+v", got, want)
 		}
 	})

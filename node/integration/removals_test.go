@@ -69,7 +69,7 @@ func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 		observer.slowDisk(hung)
 		nodes[0].evictAndWait(nodes[2], observer)
 		expectContains(t, "the evictions", testutil.Must(observer.parts.Evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
-		expectContains(t, "the members", fmt.Sprint(testutil.Must(observer.parts.Admin().Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
+		expectContains(t, "the members", fmt.Sprint(testutil.Must(observer.parts.Evictor.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
 		eventsBeforeWrite := observer.eventDetails(gossip.KindEvicted)
 		observer.slowDisk(0)
 		gap := func() string { return testutil.Must(observer.parts.Evictor.Audit(nw.t.Context(), false)).Gap }

@@ -99,7 +99,7 @@ func (m *verdictModel) change(origin *testNode) {
 		testutil.Must(origin.ReplaceData(context.Background(), readRows(rows)))
 	default:
 		m.loaded[origin] = nil
-		testutil.Must(origin.parts.Admin().ClearData(context.Background(), false))
+		testutil.Must(origin.parts.Replicator.Clear(false))
 	}
 	m.replicated(origin) // the peers' reports are all from before the change
 }
@@ -247,7 +247,7 @@ func TestMissingCapacityIsReported(t *testing.T) {
 		nw.waitFor(30*time.Second, "only the node that replicates reports missing capacity", func() bool {
 			return a.replication().DataOverCapacity && !b.replication().DataOverCapacity
 		})
-		testutil.Must(a.parts.Admin().ClearData(context.Background(), false))
+		testutil.Must(a.parts.Replicator.Clear(false))
 		nw.waitFor(30*time.Second, "neither node reports missing capacity", overCapacity(false))
 		stopAll(nodes)
 	})
@@ -263,7 +263,7 @@ func TestNoProgressAfterADeletion(t *testing.T) {
 		nodes := []*testNode{a, b}
 		a.loadSeries(0, 3)
 		nw.waitFor(time.Minute, "the peer has the origin's data signature", func() bool { return b.peer(a.ID()).Comparable })
-		testutil.Must(a.parts.Admin().ClearData(context.Background(), false))
+		testutil.Must(a.parts.Replicator.Clear(false))
 		nw.waitForSamples(time.Minute, nodes, 0)
 		nw.advance(2 * time.Second)
 		if expected := b.replication().DataExpected; expected > 0 {

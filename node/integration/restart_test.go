@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/sockets"
@@ -27,9 +26,7 @@ func (readyProgram) CheckRestart(context.Context) (id, path string, err error) {
 }
 
 func (tn *testNode) restartInPlace() error {
-	_, err := tn.parts.Admin().(interface {
-		Restart() (core.Restart, error)
-	}).Restart()
+	_, err := tn.parts.Restarter.Restart()
 	return err
 }
 

@@ -199,7 +199,7 @@ func (m *retirementModel) retire(signer *modelServer) {
 // forgetServer has a running server ask the network to forget a stopped one.
 func (m *retirementModel) forgetServer(s *modelServer) {
 	if operator := lists.Find(m.servers, (*modelServer).runs); operator != nil {
-		_, err := operator.parts.Admin().Forget(m.t.Context(), []pki.ID{s.id})
+		_, err := operator.parts.Queries.Forget(m.t.Context(), []pki.ID{s.id})
 		m.note("%s forgets %s: %v", operator.name, s.name, err)
 		s.forgotten = true
 	}

@@ -218,7 +218,7 @@ func checkSeed(t *testing.T, a *testNode, seedAddress string) (self int) {
 			}
 		}
 	}
-	list, err := a.parts.Admin().SeedAddresses(context.Background())
+	list, err := a.parts.Dialer.Seeds(context.Background())
 	if err != nil || len(list) != 1 || list[0].Address != seedAddress || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
 		t.Errorf("%s: got seed addresses %+v, %v; want the configured one, visited without an error", a.name, list, err)
 		return 0
@@ -237,13 +237,13 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		b := nw.joinServer(1, a)
 		nodes := []*testNode{a, b}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		if err := a.parts.Admin().AddSeed(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Dialer.AddSeed(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		// peerLists returns a condition that holds when b lists want seed addresses, which it has learned from a.
 		peerLists := func(want int) func() bool {
 			return func() bool {
-				list, err := b.parts.Admin().SeedAddresses(context.Background())
+				list, err := b.parts.Dialer.Seeds(context.Background())
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
@@ -252,11 +252,11 @@ func TestSeedAddedAtRunTime(t *testing.T) {
 		a.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", peerLists(1))
-		if err := a.parts.Admin().RemoveSeed(context.Background(), seedAddress); err != nil {
+		if err := a.parts.Dialer.RemoveSeed(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", peerLists(0))
-		if err := a.parts.Admin().RemoveSeed(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
+		if err := a.parts.Dialer.RemoveSeed(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removing the seed address again: got %v, want an error", err)
 		}
 		stopAll(nodes)

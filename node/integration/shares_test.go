@@ -145,7 +145,7 @@ func (f *fleet) copies() map[point]int {
 func (f *fleet) awaitReplicated(nodes ...*testNode) time.Duration {
 	f.t.Helper()
 	for _, n := range nodes {
-		n.parts.Admin().RecheckData() // as g2g wait does
+		n.parts.Replicator.Recheck() // as g2g wait does
 	}
 	waiting := slices.Clone(nodes)
 	return f.waitFor(3*time.Minute, "the nodes report that they are replicated", func() bool {
@@ -310,7 +310,7 @@ func TestSharesBeyondTheActivePeers(t *testing.T) {
 			t.Errorf("%d of %d samples have moved", moved, f.loaded)
 		}
 
-		f.loaded -= testutil.Must(f.nodes[4].parts.Admin().ClearData(context.Background(), false))
+		f.loaded -= testutil.Must(f.nodes[4].parts.Replicator.Clear(false))
 		f.awaitReplicated(f.nodes[4])
 		f.expectCopies("after a deletion", 2)
 		killAll(f.nodes)

@@ -351,7 +351,7 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 		}
 		for _, ip := range []string{"10.5.0.1", "10.5.0.2", "10.5.0.3", "10.5.0.4"} {
 			seed := gossip.Seed{Address: ip + ":1"}
-			testutil.NoError(t, f.parts.Admin().AddSeed(context.Background(), seed.Address))
+			testutil.NoError(t, f.parts.Dialer.AddSeed(context.Background(), seed.Address))
 			nw.waitFor(10*time.Second, "the seed address spreads", func() bool {
 				return slices.Contains(b.peer(f.ID()).Seeds, seed.Address)
 			})

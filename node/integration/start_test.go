@@ -173,7 +173,7 @@ func TestCloseInterruptsAWaitingStart(t *testing.T) {
 		synctest.Wait() // until its first attempt to join has begun
 		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		if _, err := partsOf(n.Node).Admin().Found(canceled, "late", nil); !errors.Is(err, context.Canceled) || n.Info().Member {
+		if _, err := partsOf(n.Node).Enroller.Found(canceled, "late", nil); !errors.Is(err, context.Canceled) || n.Info().Member {
 			t.Errorf("Found with a canceled context: got %v, want context.Canceled and no membership", err)
 		}
 		if _, err := n.Join(canceled, pki.Token{}, ""); !errors.Is(err, context.Canceled) {

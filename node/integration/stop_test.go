@@ -17,7 +17,7 @@ import (
 // expectLosses stops the node, and checks what it reports to have cut.
 func (tn *testNode) expectLosses(want inflight.Losses) {
 	tn.nw.t.Helper()
-	running := tn.parts.Admin()
+	running := tn.parts
 	tn.stop()
 
 	want.Timeout = tn.cfg.Stop.Timeout

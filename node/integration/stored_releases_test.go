@@ -284,7 +284,7 @@ func (s *storedNetwork) checkAccess(tn *testNode, want memberFacts) {
 		s.t.Errorf("%s has lost the eviction of the stolen member", tn.name)
 	}
 
-	members := testutil.Must(tn.parts.Admin().Admissions(context.Background(), "")).Members
+	members := testutil.Must(tn.parts.Evictor.Admissions(context.Background(), "")).Members
 	admitted := lists.Map(members, func(m access.Member) string { return m.ID.String() })
 	if len(want.Admitted) > 0 {
 		expectSameSet(s.t, tn.name+"'s admitted members", admitted, want.Admitted)
@@ -318,7 +318,7 @@ func (s *storedNetwork) checkSamples(tn *testNode, want memberFacts) {
 
 func (tn *testNode) samplesByOrigin() map[string]int {
 	counts := map[string]int{}
-	for _, origin := range testutil.Must(tn.parts.Admin().DataOrigins(context.Background())) {
+	for _, origin := range testutil.Must(tn.parts.Replicator.Origins()) {
 		counts[origin.ID.String()] = origin.Count
 	}
 	return counts
@@ -365,7 +365,7 @@ func (s *storedNetwork) checkReplication(servers []*testNode) {
 	}
 	s.waitFor(5*time.Minute, "every server has each origin's samples", allAgree)
 
-	testutil.Must(servers[0].parts.Admin().ClearData(context.Background(), false))
+	testutil.Must(servers[0].parts.Replicator.Clear(false))
 	delete(loaded, servers[0].ID().String())
 	s.waitFor(5*time.Minute, "every server has deleted the first one's samples", allAgree)
 }

@@ -18,8 +18,7 @@ import (
 
 // storeTags does what g2g tags set and g2g tags remove do.
 func (tn *testNode) storeTags(set map[string]string, remove ...string) error {
-	_, err := tn.parts.Admin().ChangeTags(tn.nw.t.Context(), set, remove)
-	return err
+	return tn.parts.Tags.Store(tn.nw.t.Context(), set, remove)
 }
 
 // expectTags checks the tags in the node's member record.

@@ -267,7 +267,7 @@ func TestPurgeData(t *testing.T) {
 		}
 		away.start()
 		nw.waitForSamples(time.Minute, []*testNode{f, away}, 10)
-		if origins, err := away.parts.Admin().DataOrigins(ctx); err != nil || !slices.Equal(origins, []core.DataOrigin{{ID: f.ID(), Count: 10}}) {
+		if origins, err := away.parts.Replicator.Origins(); err != nil || !slices.Equal(origins, []core.DataOrigin{{ID: f.ID(), Count: 10}}) {
 			t.Errorf("DataOrigins = %v, %v; want only the founder, with 10 samples", origins, err)
 		}
 		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {

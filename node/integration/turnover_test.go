@@ -28,7 +28,7 @@ func (tn *testNode) leave() (lastCopies int, took time.Duration) {
 }
 
 func (tn *testNode) stopAndReport() inflight.Losses {
-	running := tn.parts.Admin()
+	running := tn.parts
 	tn.stop()
 	return testutil.Must(running.AwaitLosses(context.Background()))
 }

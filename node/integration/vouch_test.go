@@ -61,7 +61,7 @@ func TestEvictionCannotOverrideAHigherVouch(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.waitFor(time.Minute, "the member is reinstated", func() bool { return peerStates([]*testNode{parent}, child)[0] == view.Alive })
-		if _, err := parent.parts.Admin().ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: child.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := parent.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: child.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting again after the founder's vouch: got %v, want ErrNotAbove", err)
 		}
 		stopAll([]*testNode{f, parent, child})

@@ -107,7 +107,7 @@ func (a *agingNetwork) replace(i int) {
 
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
-	rule := a.machines[0].parts.Admin().ApplyRevocation
+	rule := a.machines[0].parts.Evictor.ApplyRevocation
 	plan, err := rule(a.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {

@@ -28,6 +28,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -42,7 +43,7 @@ const (
 // A source supplies the state and counters of the monitored node.
 type source interface {
 	// Snapshot returns the node's state. With confirmBackends, it first tests the backends whose health is unknown.
-	Snapshot(ctx context.Context, confirmBackends bool) (admin.Snapshot, error)
+	Snapshot(ctx context.Context, confirmBackends bool) (core.Snapshot, error)
 	Counters() []admin.Counter
 }
 
@@ -59,7 +60,7 @@ func sourceOf(n *node.Node) source {
 // running is the source for a node that exists.
 type running struct{ *instance.Instance }
 
-func (n running) Snapshot(ctx context.Context, confirmBackends bool) (admin.Snapshot, error) {
+func (n running) Snapshot(ctx context.Context, confirmBackends bool) (core.Snapshot, error) {
 	p, err := n.Instance.Snapshot(ctx)
 	isMember := err == nil && p.Gossip != nil
 	if isMember && confirmBackends {
@@ -71,8 +72,8 @@ func (n running) Snapshot(ctx context.Context, confirmBackends bool) (admin.Snap
 // unstarted is the source for a node that does not exist yet.
 type unstarted struct{}
 
-func (unstarted) Snapshot(context.Context, bool) (admin.Snapshot, error) {
-	return admin.Snapshot{Version: node.Version}, nil
+func (unstarted) Snapshot(context.Context, bool) (core.Snapshot, error) {
+	return core.Snapshot{Version: node.Version}, nil
 }
 
 func (unstarted) Counters() []admin.Counter { return nil }
@@ -128,12 +129,12 @@ func requireResponsive(cache *reportCache, next http.Handler) http.Handler {
 
 // A report is a snapshot of the node together with its diagnosis.
 type report struct {
-	admin.Snapshot
+	core.Snapshot
 	found   map[health.Kind]bool
 	unready error // why the node is not ready, or nil
 }
 
-func reportOf(p admin.Snapshot) report {
+func reportOf(p core.Snapshot) report {
 	r := report{Snapshot: p, found: map[health.Kind]bool{}}
 	findings := admin.Findings(p)
 	for _, f := range findings {
@@ -182,7 +183,7 @@ func (cache *reportCache) get() (report, error) {
 // ready returns why the node is not ready, or nil.
 func (cache *reportCache) ready() error {
 	r, err := cache.get()
-	if cache.backends && slices.ContainsFunc(r.Routes, func(route admin.Rule) bool { return route.Error != "" }) {
+	if cache.backends && slices.ContainsFunc(r.Routes, func(route core.RuleStatus) bool { return route.Error != "" }) {
 		return cmp.Or(r.unready, errBackend)
 	}
 	return cmp.Or(err, r.unready)

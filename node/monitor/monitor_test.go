@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/monitor"
@@ -31,19 +32,19 @@ import (
 
 // A source returns the snapshot that a test has stored. Without one, it acts like a node that does not respond.
 type source struct {
-	snapshot atomic.Pointer[admin.Snapshot]
+	snapshot atomic.Pointer[core.Snapshot]
 	polls    atomic.Int32 // number of calls to Snapshot
 }
 
 // show stores the snapshot that Snapshot returns from now on.
-func (s *source) show(p admin.Snapshot) { s.snapshot.Store(&p) }
+func (s *source) show(p core.Snapshot) { s.snapshot.Store(&p) }
 
-func (s *source) Snapshot(context.Context, bool) (admin.Snapshot, error) {
+func (s *source) Snapshot(context.Context, bool) (core.Snapshot, error) {
 	s.polls.Add(1)
 	if p := s.snapshot.Load(); p != nil {
 		return *p, nil
 	}
-	return admin.Snapshot{}, errors.New("node-a is stuck")
+	return core.Snapshot{}, errors.New("node-a is stuck")
 }
 
 func (s *source) Counters() []admin.Counter {
@@ -60,8 +61,8 @@ func peer(mode pki.Mode, state view.State) gossip.Peer {
 }
 
 // memberSnapshot returns the snapshot of a member with four peers.
-func memberSnapshot() admin.Snapshot {
-	p := admin.Snapshot{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
+func memberSnapshot() core.Snapshot {
+	p := core.Snapshot{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Certificate.NotAfter = time.Unix(1_800_000_000, 0)
 	p.DiskDelay = time.Minute // causes the finding disk_slow
 	p.DataOverCapacity = true // causes no finding
@@ -69,7 +70,7 @@ func memberSnapshot() admin.Snapshot {
 	p.Gossip.Absent = 3
 	p.Gossip.TokenExpiry = 1_850_000_000
 	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
-	p.Relaying = admin.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
+	p.Relaying = core.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
 	p.Relaying.Paths = map[string]int{"direct": 2, "failed": 0}
 	p.Gossip.Peers = []gossip.Peer{peer(pki.Server, view.Alive), peer(pki.Server, view.Alive), peer(pki.Server, view.Dead), peer(pki.Client, view.Late)}
 	return p
@@ -213,15 +214,15 @@ func TestHealth(t *testing.T) {
 	firstNode.Gossip = &gossip.Snapshot{}
 	for _, c := range []struct {
 		what          string
-		snapshot      *admin.Snapshot // nil for a node that does not respond
-		alive, ready  int             // status codes of /healthz and /readyz
-		why           string          // body of /readyz
+		snapshot      *core.Snapshot // nil for a node that does not respond
+		alive, ready  int            // status codes of /healthz and /readyz
+		why           string         // body of /readyz
 		health        grpc_health_v1.HealthCheckResponse_ServingStatus
 		metricsStatus int
 	}{
 		{"a member", &member, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"a first node", &firstNode, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
-		{"no member yet", &admin.Snapshot{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"no member yet", &core.Snapshot{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"shutting down", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"unreachable", &unreachable, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
@@ -253,7 +254,7 @@ func TestHealth(t *testing.T) {
 // Requests share a recent snapshot, so that they cannot load the node. That also holds while the node does not respond.
 func TestRequestsShareASnapshot(t *testing.T) {
 	member := memberSnapshot()
-	for what, snapshot := range map[string]*admin.Snapshot{"a member": &member, "not responding": nil} {
+	for what, snapshot := range map[string]*core.Snapshot{"a member": &member, "not responding": nil} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &source{}
 			s.snapshot.Store(snapshot)
@@ -295,7 +296,7 @@ func healthClient(t *testing.T, h http.Handler) grpc_health_v1.HealthClient {
 func TestWatch(t *testing.T) {
 	testenv.Medium(t)
 	s := &source{}
-	s.show(admin.Snapshot{}) // not a member yet
+	s.show(core.Snapshot{}) // not a member yet
 	client := healthClient(t, monitor.HandlerOf(s))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

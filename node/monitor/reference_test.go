@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/monitor"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -44,18 +44,18 @@ See [Monitoring](../monitoring.md) for alert rules and health checks, and [Event
 `
 
 // withServices adds an unhealthy route, a failing forward and their statistics to a snapshot.
-func withServices(p admin.Snapshot) admin.Snapshot {
-	p.Routes = []admin.Rule{{Rule: config.Rule{Service: "a.B"}, Health: "unhealthy"}}
-	p.ServiceStats = []admin.ServiceStats{{
+func withServices(p core.Snapshot) core.Snapshot {
+	p.Routes = []core.RuleStatus{{Rule: config.Rule{Service: "a.B"}, Health: "unhealthy"}}
+	p.ServiceStats = []core.ServiceStats{{
 		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
 		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
-		Methods: []admin.MethodCalls{
+		Methods: []core.MethodCalls{
 			{Method: "/a.B/Get", Code: "OK", Calls: 3},
 			{Method: "/a.B/x\"} 1\ng2g_ready 0", Code: "OK", Calls: 1},
 			{Method: "other", Code: "PermissionDenied", Calls: 2},
 		},
 	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
-	p.Forwards = []admin.Rule{
+	p.Forwards = []core.RuleStatus{
 		{Rule: config.Rule{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
 	}
 	return p

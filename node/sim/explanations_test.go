@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/liveness"
+	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -283,12 +283,10 @@ func agrees(p gossip.Peer, command, output string) error {
 
 // commands runs the g2g binary against an admin server that shows a simulated node.
 type commands struct {
-	admin.Node // the commands under test only read
-
 	t        *testing.T
 	binary   string
 	dir      string
-	snapshot atomic.Pointer[admin.Snapshot]
+	snapshot atomic.Pointer[core.Snapshot]
 }
 
 func newCommands(t *testing.T) *commands {
@@ -303,23 +301,22 @@ func newCommands(t *testing.T) *commands {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := admin.NewServer(c, core.NewEventRing(), admin.NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(admin.Config{ // the commands under test only read
+		Events: core.NewEventRing(), History: admin.NewHistory(), Commands: new(base.TaskSet), Log: slog.New(slog.DiscardHandler),
+		Services: new(services.Services),
+		Snapshot: func(context.Context) (core.Snapshot, error) { return *c.snapshot.Load(), nil },
+		Turn:     func() uint64 { return 0 },
+	})
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return c
 }
 
-func (c *commands) Snapshot(context.Context) (admin.Snapshot, error) { return *c.snapshot.Load(), nil }
-
-func (c *commands) Turn() uint64 { return 0 }
-
-func (c *commands) EachBalancer(func(service, pick string, r balance.Report)) {}
-
 // show makes the admin server show a node's snapshot with only one of its peers, so that all figures are of that peer.
 func (c *commands) show(n *node, s gossip.Snapshot, peer pki.ID) {
 	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), func(p gossip.Peer) bool { return p.ID != peer })
 	s.PartialView = false // the commands would search the network
-	c.snapshot.Store(&admin.Snapshot{Gossip: &s, ID: n.id, Name: n.name, Genesis: n.w.genesis, Chain: n.chain, Started: epoch, Now: s.At})
+	c.snapshot.Store(&core.Snapshot{Gossip: &s, ID: n.id, Name: n.name, Genesis: n.w.genesis, Chain: n.chain, Started: epoch, Now: s.At})
 }
 
 func (c *commands) run(args ...string) string {

@@ -12,9 +12,9 @@ import (
 // Admissions streams the members that some node has a record of, in parts that each fit in a message.
 // The last message has no members, and says whether the list is complete.
 func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
-	lister := s.node.Admissions
+	lister := s.node.Evictor.Admissions
 	if pb.GetLocal() {
-		lister = s.node.LocalAdmissions
+		lister = s.node.Evictor.LocalAdmissions
 	}
 	list, err := lister(stream.Context(), naming.FoldName(pb.GetPeer()))
 	if err != nil {

@@ -6,18 +6,16 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // backupChunk is the maximum size of the data in one BackupResponse.
 const backupChunk = 256 << 10
 
-// BackupOptions select what a backup contains.
-type BackupOptions struct{ SkipSamples bool }
-
 // Backup streams an archive of the data directory.
 func (s *service) Backup(pb *adminpb.BackupRequest, stream grpc.ServerStreamingServer[adminpb.BackupResponse]) error {
-	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{SkipSamples: pb.GetSkipSamples()})
+	return s.node.Backup(stream.Context(), backupWriter{stream}, store.BackupOptions{SkipSamples: pb.GetSkipSamples()})
 }
 
 // A backupWriter sends the bytes that are written to it to a client, in chunks.

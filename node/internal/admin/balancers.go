@@ -20,12 +20,12 @@ const (
 // balancerIdleTime is how long after its last call a balancer's recent figures still count as current.
 const balancerIdleTime = 30 * time.Second
 
-// balancers describes the active balancers of a service, or of all services if want is empty.
-// A name without tags matches every selector with that name.
-func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balancer) {
+// balancersOf describes the active balancers of a service, or of all services if want is empty.
+// A name without tags matches every selector with that name. The function each is [services.Services.EachBalancer].
+func balancersOf(each func(visit func(service, pick string, r balance.Report)), now time.Time, want string) (kept []*adminpb.Balancer) {
 	var all []*adminpb.Balancer
 	active, listed := map[string]uint32{}, map[string]int{} // numbers of balancers, by service name without tags
-	s.node.EachBalancer(func(service, pick string, r balance.Report) {
+	each(func(service, pick string, r balance.Report) {
 		name, _, _ := strings.Cut(service, "?")
 		idle := now.Sub(r.LastCall) > balancerIdleTime
 		running := slices.ContainsFunc(r.Providers, func(p balance.ProviderReport) bool { return p.Running > 0 })

@@ -2,7 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -29,33 +32,41 @@ type Setting struct {
 	Overridden    *string // the value in g2g.toml, if a flag or environment variable replaces it
 }
 
-// Config describes the configuration of a running node.
-type Config struct {
-	Settings   []Setting
-	Reloadable bool  // whether the node has a [Reloader]
-	LoadError  error // why a reload would fail to load the configuration
-}
-
 // Config returns the settings in effect.
 func (s *service) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
-	c := s.node.Config()
-	resp := &adminpb.ConfigResponse{Reloadable: c.Reloadable}
-	if c.LoadError != nil {
-		resp.Error = utf8Of(c.LoadError.Error())
+	if s.node.Reloader == nil {
+		return &adminpb.ConfigResponse{Settings: lists.Map(programSettings(s.node.Settings()), settingOf)}, nil
 	}
-	for _, setting := range c.Settings {
-		resp.Settings = append(resp.Settings, settingOf(setting))
+
+	settings, err := s.node.Reloader.Settings()
+	resp := &adminpb.ConfigResponse{Settings: lists.Map(settings, settingOf), Reloadable: true}
+	if err != nil {
+		resp.Error = utf8Of(err.Error())
 	}
 	return resp, nil
+}
+
+// programSettings lists the settings of a node without a [Reloader], whose program has supplied all of them.
+func programSettings(cfg *config.Config) (settings []Setting) {
+	keys := config.Keys() // in the same order as the entries
+	for i, e := range (config.Loaded{Config: *cfg}).Entries() {
+		settings = append(settings, Setting{Key: e.Key, Value: e.Value, Origin: "program", Live: keys[i].Live})
+	}
+	return settings
 }
 
 // Reload reloads the node's configuration. It reports which settings have changed, which wait for a
 // restart, and which a flag or environment variable overrides.
 func (s *service) Reload(ctx context.Context, _ *adminpb.ReloadRequest) (*adminpb.ReloadResponse, error) {
-	before, err := s.node.ReloadConfig(ctx)
+	if s.node.Reloader == nil {
+		return nil, errors.New("the node is embedded in a program that does not support reloading; " +
+			"change the program's own configuration instead")
+	}
+	before, err := s.node.Reloader.Reload(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	resp := &adminpb.ReloadResponse{}
 	for _, setting := range before {
 		switch {

@@ -10,17 +10,11 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
-
-// A Tunnel is a connection to a TCP service. See proxy.Tunnel.
-type Tunnel interface {
-	io.ReadWriteCloser
-	CloseWrite() error
-	Wait() error
-}
 
 // A peerStatus is the status of a call to another member, which the client receives unchanged.
 type peerStatus struct{ error }
@@ -37,7 +31,7 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 		return invalidf("connect: %w", err)
 	}
 
-	tunnel, check, err := s.node.DialService(stream.Context(), first.GetService(), list)
+	tunnel, check, err := s.node.Services.Tunnel(stream.Context(), proxy.Target{Service: first.GetService(), Allow: list})
 	if check != (health.Check{}) {
 		_ = stream.Send(&adminpb.ConnectResponse{Path: checkOf(check)}) // a failure ends the stream's context
 	}
@@ -54,7 +48,7 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 
 // carry copies data both ways between a client and its tunnel, and returns the status of the tunnel.
 // The caller has already received the client's first request, whose data is written first.
-func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, t Tunnel) error {
+func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, t *proxy.Tunnel) error {
 	go func() {
 		var err error
 		for ; err == nil; request, err = stream.Recv() {

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -27,7 +28,7 @@ func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRe
 			return nil, invalidf("show signature: %v", err)
 		}
 	}
-	sig, err := s.node.ShowSignature(ctx, id)
+	sig, err := s.node.Heartbeat.Show(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +44,7 @@ func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRe
 
 // PublishSignature publishes an application's data signature and echoes its content hash.
 func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSignatureRequest) (*adminpb.PublishSignatureResponse, error) {
-	sequence, err := s.node.PublishWithHash(ctx, pb.GetMean(), pb.GetHistogram(), pb.GetCount(), pb.GetHash())
+	sequence, err := s.node.Heartbeat.Publish(ctx, pb.GetMean(), pb.GetHistogram(), pb.GetCount(), pb.GetHash())
 	if err != nil {
 		return nil, err
 	}
@@ -61,31 +62,28 @@ func loadStreamError(err error) error {
 	return err
 }
 
-// LoadOptions select what a load does.
-type LoadOptions struct{ Replace, DryRun bool }
-
 type loadStream = grpc.ClientStreamingServer[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
 
 // LoadData loads a stream of samples.
 func (s *service) LoadData(stream loadStream) error {
-	return s.receiveSamples(stream, LoadOptions{})
+	return s.receiveSamples(stream, store.LoadOptions{})
 }
 
 // PreviewData reports what LoadData would do.
 func (s *service) PreviewData(stream loadStream) error {
-	return s.receiveSamples(stream, LoadOptions{DryRun: true})
+	return s.receiveSamples(stream, store.LoadOptions{DryRun: true})
 }
 
 // receiveSamples loads the batches of a stream, up to the one that commits, and sends the result to
 // the client. The first message says whether the samples replace the stored ones.
-func (s *service) receiveSamples(stream loadStream, opt LoadOptions) error {
+func (s *service) receiveSamples(stream loadStream, opt store.LoadOptions) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return loadStreamError(err)
 	}
 	opt.Replace = first.GetReplace()
 
-	loaded, err := s.node.LoadSamples(stream.Context(), opt, func() (batch core.LoadBatch, err error) {
+	loaded, err := s.node.Replicator.Load(stream.Context(), opt, func() (batch core.LoadBatch, err error) {
 		// The first message has been received already, and is also the first batch.
 		pb := first
 		first = nil
@@ -113,8 +111,8 @@ func (s *service) receiveSamples(stream loadStream, opt LoadOptions) error {
 }
 
 // ClearData removes samples.
-func (s *service) ClearData(ctx context.Context, req *adminpb.ClearDataRequest) (*adminpb.ClearDataResponse, error) {
-	removed, err := s.node.ClearData(ctx, req.GetReceived())
+func (s *service) ClearData(_ context.Context, req *adminpb.ClearDataRequest) (*adminpb.ClearDataResponse, error) {
+	removed, err := s.node.Replicator.Clear(req.GetReceived())
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +131,7 @@ func (s *service) PurgeData(ctx context.Context, req *adminpb.PurgeDataRequest) 
 			return nil, invalidf("purge data: %v", err)
 		}
 	}
-	removed, err := s.node.PurgeSamples(ctx, origin, req.GetFounderSignature())
+	removed, err := s.node.Replicator.Purge(ctx, origin, req.GetFounderSignature())
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +140,7 @@ func (s *service) PurgeData(ctx context.Context, req *adminpb.PurgeDataRequest) 
 
 // DataOrigins streams the nodes that loaded the stored samples.
 func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerStreamingServer[adminpb.DataOrigin]) error {
-	origins, err := s.node.DataOrigins(stream.Context())
+	origins, err := s.node.Replicator.Origins()
 	for i := 0; err == nil && i < len(origins); i++ {
 		pb := &adminpb.DataOrigin{Count: count(origins[i].Count)}
 		pb.Id = textOf(origins[i].ID)
@@ -152,18 +150,20 @@ func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerS
 }
 
 // DataStat reports how much data the node stores.
-func (s *service) DataStat(ctx context.Context, _ *adminpb.DataStatRequest) (*adminpb.DataStatResponse, error) {
-	stat, err := s.node.DataStat(ctx)
+func (s *service) DataStat(context.Context, *adminpb.DataStatRequest) (*adminpb.DataStatResponse, error) {
+	stat, err := s.node.Replicator.Stat()
 	if err != nil {
 		return nil, err
 	}
-	state, err := s.node.SampleState()
+	state, err := s.node.Replicator.State()
 	if err != nil {
 		return nil, err
 	}
 
+	settings := s.node.Settings()
 	resp := statOf(stat)
-	resp.Source, resp.Rate = s.node.DataSettings()
+	resp.Source = settings.Signature.Source
+	resp.Rate = uint64(max(0, settings.Data.Rate))
 	resp.Hash = hashText(state.Hash)
 	resp.Columns = state.Columns
 	resp.SwappedColumns = state.SwappedColumns
@@ -179,7 +179,7 @@ func hashText(hash uint64) string {
 	return fmt.Sprintf("%016x", hash)
 }
 
-func statOf(stat DataStat) *adminpb.DataStatResponse {
+func statOf(stat core.DataStat) *adminpb.DataStatResponse {
 	return &adminpb.DataStatResponse{Count: count(stat.Count), Dimension: count(stat.Dimension), Bytes: stat.Bytes, Received: count(stat.Received)}
 }
 
@@ -189,7 +189,7 @@ func (s *service) DrawData(pb *adminpb.DrawDataRequest, stream grpc.ServerStream
 	if n > maxDrawn {
 		return invalidf("draw data: count %d exceeds the limit of %d samples", n, maxDrawn)
 	}
-	samples, err := s.node.DrawData(stream.Context(), int(n))
+	samples, err := s.node.Replicator.Draw(int(n))
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func (s *service) ExportData(_ *adminpb.ExportDataRequest, stream adminpb.Admin_
 		}
 		return stream.Send(first)
 	}
-	return s.node.ExportData(stream.Context(), begin, func(samples [][]float32) error {
+	return s.node.Replicator.Export(stream.Context(), begin, func(samples [][]float32) error {
 		batch := &adminpb.ExportDataResponse{Samples: make([]*adminpb.Sample, len(samples))}
 		for i, sample := range samples {
 			batch.Samples[i] = &adminpb.Sample{Values: sample}

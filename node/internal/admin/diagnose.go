@@ -14,7 +14,7 @@ const diagnosesPerMessage = 1024
 
 // Diagnose streams the diagnoses of the whole network. The last message says how complete the list is.
 func (s *service) Diagnose(_ *adminpb.DiagnoseRequest, stream adminpb.Admin_DiagnoseServer) error {
-	survey, err := s.node.Survey(stream.Context())
+	survey, err := s.node.Queries.Survey(stream.Context())
 	if err != nil {
 		return err
 	}

@@ -27,16 +27,16 @@ var statusCodes = []struct {
 	code codes.Code
 }{
 	{base.ErrCut, codes.Aborted},
-	{ErrInvalid, codes.InvalidArgument},
-	{ErrNoNetwork, codes.FailedPrecondition},
-	{ErrHasNetwork, codes.FailedPrecondition},
+	{core.ErrInvalid, codes.InvalidArgument},
+	{core.ErrNoNetwork, codes.FailedPrecondition},
+	{core.ErrHasNetwork, codes.FailedPrecondition},
 	{records.ErrNoToken, codes.NotFound},
 	{gossip.ErrNoPeer, codes.NotFound},
-	{ErrNoTag, codes.NotFound},
+	{core.ErrNoTag, codes.NotFound},
 	{gossip.ErrNotAbove, codes.PermissionDenied},
-	{ErrRefused, codes.PermissionDenied},
-	{ErrUnreachable, codes.Unavailable},
-	{ErrBusy, codes.ResourceExhausted},
+	{core.ErrRefused, codes.PermissionDenied},
+	{core.ErrUnreachable, codes.Unavailable},
+	{core.ErrBusy, codes.ResourceExhausted},
 	{fanout.ErrQuery, codes.InvalidArgument},
 	{fanout.ErrBusy, codes.ResourceExhausted},
 	{context.Canceled, codes.Canceled},
@@ -80,7 +80,7 @@ func withReasons(reply, cause error) error {
 // An invalid is an error that matches ErrInvalid but has its own text.
 type invalid struct{ error }
 
-func (i invalid) Unwrap() []error { return []error{ErrInvalid, i.error} }
+func (i invalid) Unwrap() []error { return []error{core.ErrInvalid, i.error} }
 
 func invalidf(format string, args ...any) error { return invalid{fmt.Errorf(format, args...)} }
 

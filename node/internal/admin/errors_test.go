@@ -19,7 +19,7 @@ func (e reworded) Unwrap() error { return e.cause }
 func TestStatusCarriesReasons(t *testing.T) {
 	for _, sent := range requestReasons {
 		local := reworded{errors.Join(reason.NAT64, sent)}
-		for _, err := range []error{local, statusOf(local), fmt.Errorf("join: %w", statusOf(errors.Join(ErrUnreachable, local)))} {
+		for _, err := range []error{local, statusOf(local), fmt.Errorf("join: %w", statusOf(errors.Join(core.ErrUnreachable, local)))} {
 			for _, code := range requestReasons {
 				if got, want := core.HasReason(err, code), code == sent || code == reason.NAT64; got != want {
 					t.Errorf("%T with %s: nodeerr.HasReason(%s) = %t, want %t", err, string(sent), string(code), got, want)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -52,7 +53,7 @@ func (s *service) Preview(ctx context.Context, pb *adminpb.PreviewRequest) (*adm
 
 // evictRequest validates and converts an Evict request, which may be nil. A request with signed records
 // is not validated further, because the records say what to do.
-func evictRequest(pb *adminpb.EvictRequest) (req RevocationRequest, err error) {
+func evictRequest(pb *adminpb.EvictRequest) (req core.RevocationRequest, err error) {
 	req.RevocationRequest = gossip.RevocationRequest{
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
 		Reinstate: pb.GetReinstate(), DropAbsent: pb.GetDropAbsent(), Force: pb.GetForce(),
@@ -82,7 +83,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RevocationRequest, err error) {
 }
 
 // vouchRequest is like evictRequest for a Vouch request.
-func vouchRequest(pb *adminpb.VouchRequest) (req RevocationRequest, err error) {
+func vouchRequest(pb *adminpb.VouchRequest) (req core.RevocationRequest, err error) {
 	req.Vouch = true
 	req.Founder = pb.GetFounder()
 	req.Signed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
@@ -109,8 +110,8 @@ func signedRecords(target []byte, more [][]byte) [][]byte {
 
 // applyRevocation passes a request to the node and converts the result. If the founder key is to sign, the response
 // includes the payloads of the revocation records, for the client to sign.
-func (s *service) applyRevocation(ctx context.Context, req RevocationRequest) (*adminpb.EvictResponse, error) {
-	result, err := s.node.ApplyRevocation(ctx, req)
+func (s *service) applyRevocation(ctx context.Context, req core.RevocationRequest) (*adminpb.EvictResponse, error) {
+	result, err := s.node.Evictor.ApplyRevocation(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ func (s *service) applyRevocation(ctx context.Context, req RevocationRequest) (*
 
 // withPlan adds to out the fields that evictions and changes of roles share, and as many of the affected
 // members as fit in a message. If toSign is true, it also adds the grant payloads for the founder key to sign.
-func withPlan(out *adminpb.EvictResponse, r RevocationResult, toSign bool) *adminpb.EvictResponse {
+func withPlan(out *adminpb.EvictResponse, r core.RevocationResult, toSign bool) *adminpb.EvictResponse {
 	out.Name = r.Name
 	out.Network = r.Network.String()
 	out.MemberCount = count(len(r.Members))
@@ -164,10 +165,10 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 		return nil, err
 	}
 	if p.Gossip == nil {
-		return nil, ErrNoNetwork
+		return nil, core.ErrNoNetwork
 	}
 
-	audit, err := s.node.Audit(ctx, req.GetVerify())
+	audit, err := s.node.Evictor.Audit(ctx, req.GetVerify())
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +200,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 }
 
 // standingTokensOf lists the standing tokens that revocation records mention, each once.
-func standingTokensOf(p Snapshot, known names, audit access.Audit) (out []*adminpb.Nomination) {
+func standingTokensOf(p core.Snapshot, known names, audit access.Audit) (out []*adminpb.Nomination) {
 	listed := map[pki.TokenID]*adminpb.Nomination{}
 	for _, r := range p.Gossip.Revocations {
 		if r.Mode == 0 { // only a record about a standing token has a mode

@@ -25,7 +25,7 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 		peers = append(peers, id)
 	}
 
-	f, err := s.node.Forget(ctx, peers)
+	f, err := s.node.Queries.Forget(ctx, peers)
 	if err != nil {
 		return nil, err
 	}

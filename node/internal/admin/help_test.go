@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -19,15 +17,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/records"
-	"github.com/g2g-net/g2g/node/internal/signature"
+	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -109,14 +104,14 @@ func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Toke
 
 // snapshot returns the state of ada's node, one second after its gossip snapshot was taken. The node is isolated.
 // Its peers are carol (named node-a, active), bob (named node-b, dead) and the client dan (also named node-b).
-func (w world) snapshot(t testing.TB) Snapshot {
+func (w world) snapshot(t testing.TB) core.Snapshot {
 	t.Helper()
 	bob := w.peer(t, w.bob, "node-b", w.serverToken, view.Dead)
 	bob.Reason, bob.Unreachable = "silent", true
 	carol := w.peer(t, w.carol, "node-a", w.serverToken, view.Alive)
 	carol.Active, carol.LastExchange = true, noon
 	dan := w.peer(t, w.dan, "node-b", w.danToken, view.Alive)
-	return Snapshot{
+	return core.Snapshot{
 		Gossip: &gossip.Snapshot{
 			At: noon, MemberRecord: &view.MemberRecord{Addresses: []string{"10.0.0.1:7401"}}, Sequence: 7, Age: 200 * time.Millisecond,
 			Peers: []gossip.Peer{bob, dan, carol}, Active: []pki.ID{w.carol.ID()}, Observed: []string{"10.0.0.1"},
@@ -135,21 +130,35 @@ func (w world) snapshot(t testing.TB) Snapshot {
 	}
 }
 
-// fakeNode returns the values in its fields, and records the arguments of its calls.
+// A fakeNode supplies the functions of a [Config], from the values in its fields.
 type fakeNode struct {
-	Node // nil; for the methods that no test calls
-
 	mu       sync.Mutex
-	snapshot Snapshot
-	err      error
+	snapshot core.Snapshot
+	err      error // of every operation
 	panics   bool
-	asked    gossip.NominateRequest // the argument of Nominate
-	text     string                 // the arguments of the latest call that records them, such as Revoke, Join or Query
-	token    pki.Token
-	result   pki.Nomination // what Nominate and Revoke return
-	joined   Joined
 	left     bool
 	turn     atomic.Uint64
+}
+
+// config returns a Config whose only subsystem is an empty Services, so a call that reaches another one panics. The tests
+// of such calls are in node/integration/admin_test.go.
+func (f *fakeNode) config() Config {
+	return Config{
+		Events: core.NewEventRing(), History: NewHistory(), Commands: new(base.TaskSet), Log: slog.New(slog.DiscardHandler),
+		Reloader: f, Services: new(services.Services), Turn: f.turn.Load,
+		Snapshot: func(context.Context) (core.Snapshot, error) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return f.snapshot, f.answer()
+		},
+		Counters: func() []Counter {
+			return []Counter{{Name: "saves", Value: 3}, {Name: "asked", Method: "/g2g.v1.Gossip/Ping", Value: 5}}
+		},
+		Leave: func(context.Context) error {
+			f.left = true
+			return f.answer()
+		},
+	}
 }
 
 // answer returns the configured error, or panics if panics is set.
@@ -160,66 +169,20 @@ func (f *fakeNode) answer() error {
 	return f.err
 }
 
-func (f *fakeNode) Snapshot(context.Context) (Snapshot, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.snapshot, f.answer()
-}
+func (f *fakeNode) Settings() ([]Setting, error) { return nil, f.answer() }
 
-func (f *fakeNode) Turn() uint64 { return f.turn.Load() }
-
-func (f *fakeNode) Nominate(_ context.Context, req gossip.NominateRequest) (pki.Token, pki.Nomination, error) {
-	f.asked = req
-	return f.token, f.result, f.answer()
-}
-
-func (*fakeNode) ChangeTags(context.Context, map[string]string, []string) ([]Tag, error) {
-	return nil, nil
-}
-func (*fakeNode) Broadcast(context.Context, string, []byte) error { return nil }
-
-func (*fakeNode) Backup(context.Context, io.Writer, BackupOptions) error { return nil }
-
-func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
-
-func (*fakeNode) ApplyRevocation(context.Context, RevocationRequest) (RevocationResult, error) {
-	return RevocationResult{}, nil
-}
-
-func (*fakeNode) Admissions(context.Context, string) (Admissions, error) { return Admissions{}, nil }
-
-func (*fakeNode) Audit(context.Context, bool) (access.Audit, error) { return access.Audit{}, nil }
-
-func (f *fakeNode) Revoke(_ context.Context, id string) (pki.Nomination, error) {
-	f.text = id
-	return f.result, f.answer()
-}
-
-func (f *fakeNode) Join(_ context.Context, token pki.Token, at string) (Joined, error) {
-	f.text = token.ID().String() + " at " + at
-	return f.joined, f.answer()
-}
-
-func (f *fakeNode) Found(_ context.Context, network string, _ []pki.Mode) (Founded, error) {
-	f.text = network
-	return Founded{Network: "a " + network, TokenLife: time.Minute}, f.answer()
-}
-
-func (f *fakeNode) Leave(context.Context) error {
-	f.left = true
-	return f.answer()
-}
+func (f *fakeNode) Reload(context.Context) ([]Setting, error) { return nil, f.answer() }
 
 // serve runs the node's admin API on a real socket in a temporary directory, until the test ends. It returns a
 // client and the server's ring of events.
-func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
+func serve(t *testing.T, node *fakeNode) (adminpb.AdminClient, *core.EventRing) {
 	t.Helper()
 	conn, ring := serveConn(t, node)
 	return adminpb.NewAdminClient(conn), ring
 }
 
 // serveConn is like serve, but returns the connection.
-func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
+func serveConn(t *testing.T, node *fakeNode) (*grpc.ClientConn, *core.EventRing) {
 	t.Helper()
 	dir := t.TempDir()
 	l, path, err := sockets.ListenAdmin(dir)
@@ -227,8 +190,8 @@ func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
 	if path != sockets.AdminPath(dir) {
 		t.Errorf("sockfile.Listen returned %q, but sockfile.SocketPath returns %q", path, sockets.AdminPath(dir))
 	}
-	ring := core.NewEventRing()
-	server := NewServer(node, ring, NewHistory(), new(base.TaskSet), slog.New(slog.DiscardHandler))
+	cfg := node.config()
+	server := NewServer(cfg)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///admin", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -237,14 +200,14 @@ func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
 		}))
 	testutil.NoError(t, err)
 	t.Cleanup(func() {
-		ring.Close()
+		cfg.Events.Close()
 		server.GracefulStop() // hangs if a stream does not end when the ring is closed
 		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
 		_ = conn.Close()
 	})
-	return conn, ring
+	return conn, cfg.Events
 }
 
 // wantStatus checks that err has exactly the given code and message.
@@ -275,123 +238,4 @@ func (s fakeStream[T]) Send(m *T) error {
 	case <-s.ctx.Done():
 		return s.ctx.Err()
 	}
-}
-
-func (f *fakeNode) Rotate(_ context.Context, revoke bool) (Rotated, error) {
-	r := Rotated{Certificate: f.snapshot.Certificate}
-	if revoke {
-		r.MinEpoch, r.Redialled = r.Certificate.Epoch, 3
-	}
-	return r, f.err
-}
-
-func (f *fakeNode) Ping(_ context.Context, _ pki.ID, count int, report func(time.Duration, error) error) error {
-	for range count {
-		if err := report(1500*time.Microsecond, nil); err != nil {
-			return err
-		}
-	}
-	return f.err
-}
-
-func (f *fakeNode) Find(context.Context, string, pki.Selector) error { return f.err }
-
-func (f *fakeNode) Members(context.Context, string, map[string]string) (Members, error) {
-	return Members{}, f.err
-}
-
-func (f *fakeNode) Query(_ context.Context, q fanout.Query) (fanout.Result, error) {
-	f.text = fmt.Sprintf("%s %q %d %s %t", q.Name, q.Question, q.Fanout, q.Budget, q.Links)
-	return fanout.Result{
-		Answers: []fanout.Answer{{ID: f.snapshot.ID, Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb", Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}}}},
-		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5,
-	}, f.err
-}
-
-func (f *fakeNode) SeedAddresses(context.Context) ([]gossip.SeedAddress, error) {
-	return []gossip.SeedAddress{{Address: "members.example.org:7401", Origin: "config", Visits: 2}}, f.err
-}
-
-func (f *fakeNode) AddSeed(context.Context, string) error { return f.err }
-
-func (f *fakeNode) PublishWithHash(_ context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
-	f.text = fmt.Sprint(mean, histogram, count, hash)
-	return 8, f.err
-}
-
-func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error) {
-	if id.IsZero() {
-		return Signature{Name: "ada", Sequence: 3}, f.err
-	}
-	return Signature{
-		ID: id, Name: "bob", Sequence: 4, Age: time.Second, Published: true, Divergence: 0.5, Comparable: true,
-		Signature: signature.Signature{Dimension: 200, Mean: []float32{1}, Histogram: []float32{2}, Count: 5},
-	}, f.err
-}
-
-// LoadSamples records the batches in f.text, or "given up" if next fails. It returns fixed totals.
-func (f *fakeNode) LoadSamples(_ context.Context, opt LoadOptions, next func() (core.LoadBatch, error)) (Loaded, error) {
-	f.text = ""
-	for more := true; more; {
-		batch, err := next()
-		if err != nil {
-			f.text = "given up"
-			return Loaded{}, err
-		}
-		f.text += fmt.Sprint(batch.Samples)
-		more = batch.More
-	}
-
-	loaded := Loaded{Added: 2, Duplicates: 1, Stat: DataStat{Count: 9, Dimension: 2, Bytes: 72}}
-	if opt.Replace {
-		loaded.Removed = 5
-	}
-	return loaded, f.err
-}
-
-func (f *fakeNode) ClearData(_ context.Context, received bool) (int, error) {
-	if received {
-		return 4, f.err
-	}
-	return 9, f.err
-}
-
-func (f *fakeNode) PurgeSamples(context.Context, pki.ID, []byte) (int, error) { return 0, f.err }
-
-func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
-
-func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
-
-func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
-
-func (*fakeNode) RecheckData() {}
-
-func (f *fakeNode) SampleState() (core.SampleState, error) { return core.SampleState{}, f.err }
-
-func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
-	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err
-}
-
-func (f *fakeNode) DrawData(_ context.Context, n int) ([][]float32, error) {
-	return make([][]float32, n), f.err
-}
-
-func (f *fakeNode) RemoveSeed(context.Context, string) error { return f.err }
-
-func (f *fakeNode) Counters() []Counter {
-	return []Counter{{Name: "saves", Value: 3}, {Name: "asked", Method: "/g2g.v1.Gossip/Ping", Value: 5}}
-}
-
-func (f *fakeNode) Config() Config { return Config{} }
-
-func (f *fakeNode) ReloadConfig(context.Context) ([]Setting, error) { return nil, f.answer() }
-
-func (f *fakeNode) Forget(context.Context, []pki.ID) (Forgotten, error) {
-	return Forgotten{}, f.answer()
-}
-
-func (f *fakeNode) JoinRetry() error { return f.answer() }
-
-func (*fakeNode) ChangeRoles(context.Context, RolesRequest) (RevocationResult, error) {
-	return RevocationResult{}, nil
 }

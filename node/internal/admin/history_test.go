@@ -19,12 +19,11 @@ func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{snapshot: w.snapshot(t)}
-		ring := core.NewEventRing()
-		s := service{node: node, ring: ring, past: NewHistory()}
+		s := service{node: node.config()}
 		p := node.snapshot
 		// Add one sample per second, until the history has wrapped around.
 		for i := range 3 * HistorySize {
-			s.past.Add(p.Now.Add(time.Duration(i)*time.Second), readingsOf(p))
+			s.node.History.Add(p.Now.Add(time.Duration(i)*time.Second), readingsOf(p))
 		}
 		stream := newStream[adminpb.Snapshot](t.Context())
 		end := started(func() error {
@@ -45,7 +44,7 @@ func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 			t.Errorf("the second snapshot came after %s with history %v, want 1.5s and no history",
 				time.Since(began), second.GetHistory())
 		}
-		ring.Close()
+		s.node.Events.Close()
 		if err := <-end; err != nil {
 			t.Error(err)
 		}
@@ -53,7 +52,7 @@ func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 }
 
 // readingsOf returns a reading for each peer, ordered by ID like those of a gossip.Machine.
-func readingsOf(p Snapshot) (out []gossip.Reading) {
+func readingsOf(p core.Snapshot) (out []gossip.Reading) {
 	for _, peer := range p.Gossip.Peers {
 		out = append(out, gossip.Reading{ID: peer.ID, Age: peer.Age, Latency: peer.Path.RTT, Divergence: peer.Divergence, Comparable: peer.Comparable})
 	}

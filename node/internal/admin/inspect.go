@@ -24,11 +24,11 @@ func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_Inspe
 	if !isCommand(methodPrefix + pb.GetMethod()) {
 		return s.inspect(stream.Context(), pb, stream)
 	}
-	return runCommand(stream.Context(), s.commands, func(ctx context.Context) error { return s.inspect(ctx, pb, stream) })
+	return runCommand(stream.Context(), s.node.Commands, func(ctx context.Context) error { return s.inspect(ctx, pb, stream) })
 }
 
 func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
-	target, err := s.node.InspectionTarget(ctx, pb.GetPeer())
+	target, err := s.node.Inspection.Target(ctx, pb.GetPeer())
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, strea
 		return err
 	}
 
-	err = s.node.Inspect(ctx, target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
+	err = s.node.Inspection.Call(ctx, target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
 		return stream.Send(&adminpb.InspectResponse{Data: part.Data, End: part.End})
 	})
 	switch {
@@ -49,9 +49,10 @@ func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, strea
 	return peerStatus{err}
 }
 
-// ReadOnly returns the part of the admin API that other members may call. The arguments are like those of [NewServer].
-func ReadOnly(node Node, ring *Ring, past *History) core.Answerer {
-	methods := readOnlyMethods(&service{node: node, ring: ring, past: past})
+// ReadOnly returns the part of a node's admin API that other members may call. They see the snapshot of node.Inspection.
+func ReadOnly(node Config) core.Answerer {
+	node.Snapshot = node.Inspection.Snapshot
+	methods := readOnlyMethods(&service{node: node})
 	return func(ctx context.Context, method string, request []byte, send func([]byte) error) error {
 		answer, served := methods[method]
 		if !served {

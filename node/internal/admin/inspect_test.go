@@ -35,7 +35,7 @@ func adminMethods() protoreflect.MethodDescriptors {
 
 func TestEveryAdminMethodIsClassified(t *testing.T) {
 	served := readOnlyMethods(&service{})
-	answer := ReadOnly(nil, nil, nil) // a method that reached the node would panic
+	answer := ReadOnly(Config{}) // a method that reached the node would panic
 	for i := range adminMethods().Len() {
 		name := string(adminMethods().Get(i).Name())
 		switch {
@@ -93,7 +93,7 @@ func TestServedEventsHaveNoPayloadOrHandler(t *testing.T) {
 	for _, follow := range []bool{false, true} {
 		var replies []string
 		request := testutil.Must(proto.Marshal(&adminpb.EventsRequest{Follow: follow}))
-		err := ReadOnly(nil, ring, nil)(context.Background(), "Events", request, func(reply []byte) error {
+		err := ReadOnly(Config{Events: ring})(context.Background(), "Events", request, func(reply []byte) error {
 			replies = append(replies, string(reply))
 			return nil
 		})
@@ -105,7 +105,7 @@ func TestServedEventsHaveNoPayloadOrHandler(t *testing.T) {
 
 func TestMalformedInspectionRequest(t *testing.T) {
 	for _, method := range servedMethods {
-		if err := ReadOnly(nil, nil, nil)(t.Context(), method, []byte{0xff}, nil); status.Code(err) != codes.InvalidArgument {
+		if err := ReadOnly(Config{})(t.Context(), method, []byte{0xff}, nil); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: got %v, want an invalid argument", method, err)
 		}
 	}

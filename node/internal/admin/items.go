@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -18,7 +19,7 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 		return errors.Join(err, invalidf("items: the first message must have number 0"))
 	}
 	p := &remoteItems{stream: stream, open: map[uint64]chan *adminpb.ItemsAnswer{}}
-	detach, err := s.node.Attach(p)
+	detach, err := s.node.Replicator.Attach(p)
 	if err != nil {
 		return err
 	}
@@ -28,12 +29,12 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	select {
 	case err := <-ended:
 		return err
-	case <-s.ring.Closed():
+	case <-s.node.Events.Closed():
 		return nil
 	}
 }
 
-// remoteItems implements [Items] by forwarding each call to an application over a stream.
+// remoteItems implements [core.Items] by forwarding each call to an application over a stream.
 type remoteItems struct {
 	stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adminpb.ItemsTask]
 
@@ -90,38 +91,38 @@ func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminp
 	select {
 	case answer := <-answered:
 		if answer.GetBusy() {
-			return nil, fmt.Errorf("%w: %s", ErrBusy, answer.GetError())
+			return nil, fmt.Errorf("%w: %s", core.ErrBusy, answer.GetError())
 		}
 		if answer.GetError() != "" {
 			return nil, errors.New(answer.GetError())
 		}
 		return answer, nil
 	case <-p.stream.Context().Done():
-		return nil, fmt.Errorf("the application disconnected: %w", ErrBusy)
+		return nil, fmt.Errorf("the application disconnected: %w", core.ErrBusy)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// Have implements [Items].
+// Have implements [core.Items].
 func (p *remoteItems) Have(ctx context.Context, from pki.ID) ([]byte, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "have", Peer: from.String()})
 	return answer.GetHave(), err
 }
 
-// Offer implements [Items].
+// Offer implements [core.Items].
 func (p *remoteItems) Offer(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "offer", Peer: to.String(), Have: have, Room: count(capacity)})
 	return answer.GetItems(), err
 }
 
-// Accept implements [Items].
+// Accept implements [core.Items].
 func (p *remoteItems) Accept(ctx context.Context, from pki.ID, items [][]byte) (int, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "accept", Peer: from.String(), Items: items})
 	return int(answer.GetFresh()), err
 }
 
-// Accepted implements [Items]. It does not wait for an answer.
+// Accepted implements [core.Items]. It does not wait for an answer.
 func (p *remoteItems) Accepted(to pki.ID, items [][]byte) {
 	_ = p.send(&adminpb.ItemsTask{Call: "accepted", Peer: to.String(), Items: items}, nil) // fails only if the application disconnected
 }

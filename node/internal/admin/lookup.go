@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/liveness"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/sockets"
@@ -21,15 +20,6 @@ import (
 
 // peersPerMessage keeps a Members message below MaxMessage, even with the largest records.
 const peersPerMessage = 128
-
-// Members is a list of the members of the whole network. See lookup.Listing for its fields.
-type Members struct {
-	Records    []wire.Record
-	Coverage   fanout.Coverage
-	Reached    int
-	Missed     []fanout.Member
-	Exhaustive bool
-}
 
 // Find looks up a peer or a service beyond the view.
 func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.FindResponse, error) {
@@ -46,7 +36,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 	if selector.Service == upstream.AnyService { // a proxy looks up each service when a request names it
 		return &adminpb.FindResponse{}, nil
 	}
-	err := s.node.Find(ctx, pb.GetPeer(), selector)
+	err := s.node.Queries.Find(ctx, pb.GetPeer(), selector)
 	if errors.Is(err, lookup.ErrInconclusive) {
 		return &adminpb.FindResponse{Incomplete: lookup.ErrInconclusive.Error()}, nil
 	}
@@ -58,7 +48,9 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 
 // Members streams the members of the whole network. The last message says how complete the list is.
 func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
-	members, err := s.node.Members(stream.Context(), naming.FoldName(pb.GetPeer()), pb.GetTags())
+	// A lookup of one peer requires signed records, so that a member that forwards it cannot direct an eviction at another node.
+	wanted := naming.FoldName(pb.GetPeer())
+	members, err := s.node.Queries.List(stream.Context(), wire.Lookup{Peer: wanted, Tags: pki.TagList(pb.GetTags()), Signed: wanted != ""})
 	if err != nil {
 		return err
 	}

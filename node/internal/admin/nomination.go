@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -14,7 +15,7 @@ import (
 // names maps the IDs of this node and its known peers to their names.
 type names map[pki.ID]string
 
-func namesOf(p Snapshot) names {
+func namesOf(p core.Snapshot) names {
 	n := names{p.ID: p.Name}
 	if p.Gossip != nil {
 		for _, peer := range p.Gossip.Peers {
@@ -38,7 +39,7 @@ func (n names) all(ids []pki.ID) []string {
 
 // tokensOf lists the tokens in p, followed by the standing tokens. It omits the users of all tokens if the
 // response would exceed MaxMessage.
-func tokensOf(p Snapshot, audit access.Audit) *adminpb.TokensResponse {
+func tokensOf(p core.Snapshot, audit access.Audit) *adminpb.TokensResponse {
 	known := names{}
 	maps.Copy(known, audit.Names)
 	maps.Copy(known, namesOf(p))

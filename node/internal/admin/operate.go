@@ -17,7 +17,7 @@ const maxPings = 1000
 
 // Rotate renews the node's certificate.
 func (s *service) Rotate(ctx context.Context, pb *adminpb.RotateRequest) (*adminpb.RotateResponse, error) {
-	r, err := s.node.Rotate(ctx, pb.GetRevoke())
+	r, err := s.node.Certs.Rotate(ctx, pb.GetRevoke())
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (s *service) Counters(ctx context.Context, _ *adminpb.CountersRequest) (*ad
 
 // Services lists the known seed addresses.
 func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*adminpb.ServicesResponse, error) {
-	list, err := s.node.SeedAddresses(ctx)
+	list, err := s.node.Dialer.Seeds(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest)
 	if err := pki.CheckAddress(pb.GetAddress()); err != nil {
 		return nil, invalidf("add seed address: %v", err)
 	}
-	if err := s.node.AddSeed(ctx, pb.GetAddress()); err != nil {
+	if err := s.node.Dialer.AddSeed(ctx, pb.GetAddress()); err != nil {
 		return nil, err
 	}
 	return s.Services(ctx, nil)
@@ -82,7 +82,7 @@ func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest)
 
 // RemoveService undoes AddService.
 func (s *service) RemoveService(ctx context.Context, pb *adminpb.RemoveServiceRequest) (*adminpb.ServicesResponse, error) {
-	if err := s.node.RemoveSeed(ctx, pb.GetAddress()); err != nil {
+	if err := s.node.Dialer.RemoveSeed(ctx, pb.GetAddress()); err != nil {
 		return nil, err
 	}
 	return s.Services(ctx, nil)

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -57,7 +58,7 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 	return nil, status.Errorf(codes.NotFound, "why: unknown peer %s", id)
 }
 
-func whyOf(p Snapshot, peer gossip.Peer) *adminpb.WhyResponse {
+func whyOf(p core.Snapshot, peer gossip.Peer) *adminpb.WhyResponse {
 	out := &adminpb.WhyResponse{CountsMs: millis(peer.Path.Counts), Floor: p.Gossip.Floor, Verdict: verdictOf(peer)}
 	for _, sample := range peer.Path.Samples {
 		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: millis(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})

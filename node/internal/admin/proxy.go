@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -15,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
+func rulesOf(rules []core.RuleStatus) (out []*adminpb.ProxyRule) {
 	for _, r := range rules {
 		_, everyone := r.Allow.IDs()
 		rule := &adminpb.ProxyRule{
@@ -39,7 +40,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 }
 
 // forwardsOf is like rulesOf for forwards, some of whose protocols include the local route without a setting.
-func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
+func forwardsOf(rules []core.RuleStatus) []*adminpb.ProxyRule {
 	forwards := rulesOf(rules)
 	for i, f := range forwards {
 		f.Local = upstream.IncludesSelf(rules[i].Rule)
@@ -63,7 +64,7 @@ func (s *service) requireForward(ctx context.Context, service string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(p.Forwards, func(r Rule) bool { return r.Service == service || r.Name() == service }) {
+	if !slices.ContainsFunc(p.Forwards, func(r core.RuleStatus) bool { return r.Service == service || r.Name() == service }) {
 		return invalidf("check service: this node has no forward for %.80q", service)
 	}
 	return nil
@@ -94,7 +95,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		}
 	}
 
-	routes, forwards, err := s.node.CheckService(ctx, pb.GetService())
+	routes, forwards, err := s.node.Services.Check(ctx, pb.GetService())
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	}
 	snapshot.Self.Routes = rulesOf(routes)
 	snapshot.Self.Forwards = forwardsOf(forwards)
-	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
+	snapshot.Self.Balancers = balancersOf(s.node.Services.EachBalancer, time.Now(), selector.String())
 	return fit(snapshot), nil
 }
 
@@ -123,7 +124,7 @@ func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 	return out
 }
 
-func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
+func statsOf(stats []core.ServiceStats) (out []*adminpb.ServiceStats) {
 	for _, s := range stats {
 		pb := &adminpb.ServiceStats{
 			Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -41,9 +42,9 @@ func (s *service) StreamQuery(pb *adminpb.QueryRequest, stream grpc.ServerStream
 
 // Query sends a query across the network and collects the answers.
 func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
-	maxMs := fanout.MaxBudget.Milliseconds()
-	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > maxMs {
-		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), maxMs)
+	query, err := queryRequest(pb)
+	if err != nil {
+		return nil, err
 	}
 
 	// On an overloaded machine, the query may start so late that its timeout would outlast the caller's.
@@ -54,11 +55,12 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		defer cancel()
 	}
 
-	r, err := s.node.Query(ctx, fanout.Query{
-		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
-		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, RequireAnswers: pb.GetMatching(),
-	})
-	if wasCut(ctx, err) { // the result would blame the members that had yet to answer
+	// If the node's own stop or restart has cut the query short, the result would blame the members that had yet to answer.
+	r, err := s.node.Queries.Query(ctx, query)
+	if r.Coverage == fanout.Partial && s.node.Life.StopRequested.Reached() {
+		err = core.Also(core.ErrStopped, core.ErrUnreachable)
+	}
+	if wasCut(ctx, err) {
 		return nil, base.ErrCut
 	}
 
@@ -75,6 +77,18 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		out.Matching = nil
 	}
 	return out, nil
+}
+
+// queryRequest validates and converts a Query request.
+func queryRequest(pb *adminpb.QueryRequest) (fanout.Query, error) {
+	maxMs := fanout.MaxBudget.Milliseconds()
+	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > maxMs {
+		return fanout.Query{}, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), maxMs)
+	}
+	return fanout.Query{
+		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
+		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, RequireAnswers: pb.GetMatching(),
+	}, nil
 }
 
 // resultOf converts a result and truncates it to MaxMessage. An answer that does not fit makes the

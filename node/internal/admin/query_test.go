@@ -1,8 +1,9 @@
 package admin
 
 import (
-	"context"
+	"reflect"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,26 +14,36 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Query passes every field of a request to the node, converts the result, and rejects a timeout that is out of range.
-func TestQuery(t *testing.T) {
-	fake := &fakeNode{snapshot: newWorld(t).snapshot(t)}
-	s := &service{node: fake}
-	r, err := s.Query(context.Background(), &adminpb.QueryRequest{Name: "sum", Question: []byte("q"), Fanout: 4, TimeoutMs: 1500, Links: true})
-	if want := `sum "q" 4 1.5s true`; err != nil || fake.text != want {
-		t.Errorf("got error %v and query %s, want %s", err, fake.text, want)
+// queryRequest converts every field, and rejects a timeout that is out of range.
+func TestQueryRequest(t *testing.T) {
+	tags := map[string]string{"zone": "eu"}
+	got, err := queryRequest(&adminpb.QueryRequest{Name: "sum", Question: []byte("q"), Fanout: 4, TimeoutMs: 1500, Links: true, Tags: tags, Matching: true})
+	want := fanout.Query{Name: "sum", Question: []byte("q"), Fanout: 4, Budget: 1500 * time.Millisecond, Links: true, Tags: tags, RequireAnswers: true}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v and %v, want %+v", got, err, want)
 	}
-	// The fake node's answer has invalid UTF-8 in its error, which must be replaced, and in its body, which must be kept.
+	for _, ms := range []int64{-1, 30_001, 1 << 62} { // fanout.MaxBudget is 30 s
+		if _, err := new(service).Query(t.Context(), &adminpb.QueryRequest{TimeoutMs: ms}); status.Code(statusOf(err)) != codes.InvalidArgument {
+			t.Errorf("timeout of %d ms: got %v, want InvalidArgument", ms, err)
+		}
+	}
+}
+
+// resultOf replaces invalid UTF-8 in the error of an answer, but keeps it in the body.
+func TestResultOf(t *testing.T) {
+	r := resultOf(fanout.Result{
+		Answers: []fanout.Answer{{
+			Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb",
+			Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}},
+		}},
+		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5,
+	})
 	answer := r.GetAnswers()[0]
 	if answer.GetElapsedUs() != 1500 || answer.GetHops() != 1 || answer.GetError() != "a\uFFFDb" || string(answer.GetBody()) != "\xff" || answer.GetLinks()[0].GetLatencyMs() != 1 {
 		t.Errorf("the answer was not converted correctly: %v", r)
 	}
 	if r.GetLeftOut() != 1 || r.GetAsked() != 2 || r.GetSeen() != 3 || r.GetFailed() != 4 || r.GetInstead() != 5 {
 		t.Errorf("got %v, want the counters 1 to 5", r)
-	}
-	for _, ms := range []int64{-1, 30_001, 1 << 62} { // fanout.MaxBudget is 30 s
-		if _, err := s.Query(context.Background(), &adminpb.QueryRequest{TimeoutMs: ms}); status.Code(statusOf(err)) != codes.InvalidArgument {
-			t.Errorf("timeout of %d ms: got %v, want InvalidArgument", ms, err)
-		}
 	}
 }
 

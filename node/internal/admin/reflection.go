@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -22,10 +23,10 @@ var reflectionServices = []string{"grpc.reflection.v1.ServerReflection", "grpc.r
 //
 // gRPC's own implementation would add half a megabyte to every program that embeds a node, serve that program's schemas
 // too, and keep a stopping node waiting for its clients.
-type reflector struct{ ring *Ring }
+type reflector struct{ ring *core.EventRing }
 
 // registerReflection adds reflection to a server. Its streams end when ring is closed.
-func registerReflection(server *grpc.Server, ring *Ring) {
+func registerReflection(server *grpc.Server, ring *core.EventRing) {
 	for _, name := range reflectionServices {
 		desc := reflectionpb.ServerReflection_ServiceDesc
 		desc.ServiceName = name

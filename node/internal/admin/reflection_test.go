@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -23,7 +24,7 @@ type (
 )
 
 // openReflection opens a stream to one version of reflection on a new admin server.
-func openReflection(t *testing.T, version string) (*reflectionStream, *Ring) {
+func openReflection(t *testing.T, version string) (*reflectionStream, *core.EventRing) {
 	t.Helper()
 	conn, ring := serveConn(t, &fakeNode{})
 	method := "/grpc.reflection." + version + ".ServerReflection/ServerReflectionInfo"

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -16,7 +17,7 @@ import (
 const maxDialError = 256
 
 // relayStatusOf converts the node's status as a user of relays and as a relay. The node must be a member.
-func relayStatusOf(p Snapshot) *adminpb.RelayStatus {
+func relayStatusOf(p core.Snapshot) *adminpb.RelayStatus {
 	r := p.Gossip.Relay
 	out := &adminpb.RelayStatus{Pending: r.Pending, Needed: r.Needed, Error: utf8Of(r.Error), Relaying: relayingOf(p)}
 	if !slices.Contains(r.Use, config.RelayNone) {
@@ -27,7 +28,7 @@ func relayStatusOf(p Snapshot) *adminpb.RelayStatus {
 	}
 
 	for _, f := range r.Failures {
-		out.Failures = append(out.Failures, dialFailureOf(DialFailure{Address: f.Address, Error: f.Error}))
+		out.Failures = append(out.Failures, dialFailureOf(core.DialFailure{Address: f.Address, Error: f.Error}))
 	}
 	for _, relay := range r.Relays {
 		out.Relays = append(out.Relays, &adminpb.Relay{
@@ -39,7 +40,7 @@ func relayStatusOf(p Snapshot) *adminpb.RelayStatus {
 	return out
 }
 
-func relayingOf(p Snapshot) *adminpb.Relaying {
+func relayingOf(p core.Snapshot) *adminpb.Relaying {
 	r := p.Relaying
 	out := &adminpb.Relaying{
 		Connections: count(r.Connections), Bytes: r.Bytes, Rate: r.Rate, Limit: r.Limit,
@@ -51,14 +52,14 @@ func relayingOf(p Snapshot) *adminpb.Relaying {
 	return out
 }
 
-func dialFailuresOf(failures []DialFailure) (out []*adminpb.DialFailure) {
+func dialFailuresOf(failures []core.DialFailure) (out []*adminpb.DialFailure) {
 	for _, f := range failures {
 		out = append(out, dialFailureOf(f))
 	}
 	return out
 }
 
-func dialFailureOf(f DialFailure) *adminpb.DialFailure {
+func dialFailureOf(f core.DialFailure) *adminpb.DialFailure {
 	return &adminpb.DialFailure{
 		Address: utf8Of(f.Address), Error: utf8Of(f.Error[:min(len(f.Error), maxDialError)]),
 		Relayed: f.Relayed, TimeMs: unixMillis(f.At), Reason: string(f.Reason),
@@ -90,7 +91,7 @@ func (o addressOwner) rank() (n int) {
 }
 
 // newRelayIndex indexes the addresses of the node and its peers. The likeliest relay at an address comes first.
-func newRelayIndex(p Snapshot) relayIndex {
+func newRelayIndex(p core.Snapshot) relayIndex {
 	return relayIndex{sync.OnceValue(func() map[string][]addressOwner {
 		owners := map[string][]addressOwner{}
 		add := func(addresses []string, owner addressOwner) {

@@ -3,6 +3,7 @@ package admin
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -15,9 +16,9 @@ func TestOwnLinkIsNotThrottled(t *testing.T) {
 	relays := []view.Relay{{Address: other, Throttled: true}, {Address: own, Throttled: true}}
 	edge.MemberRecord = &view.MemberRecord{ID: pki.ID{2}, Relays: relays}
 	for via, want := range map[string]bool{own: false, other: true} {
-		p := Snapshot{
+		p := core.Snapshot{
 			Gossip: &gossip.Snapshot{MemberRecord: &view.MemberRecord{Addresses: []string{own}, OffersRelay: true}},
-			Dials:  map[pki.ID]Dials{edge.ID: {Via: via}},
+			Dials:  map[pki.ID]core.Dials{edge.ID: {Via: via}},
 		}
 		p.ID = pki.ID{1}
 		if got := peerOf(p, edge, newRelayIndex(p)).GetVia().GetThrottled(); got != want {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -58,7 +59,7 @@ func TestPeerRelays(t *testing.T) {
 				edge, serverPeer(2, "neighbor", view.Alive, false, v4), serverPeer(3, "old-vm", view.Dead, true, v4),
 				serverPeer(4, "vm", view.Alive, true, v4, v6),
 			}
-			p.Dials = map[pki.ID]Dials{edge.ID: {Via: c.via}}
+			p.Dials = map[pki.ID]core.Dials{edge.ID: {Via: c.via}}
 			got := snapshotOf(p).GetPeers()[0] // the edge, which is first by name
 			wantMessage(t, &adminpb.Peer{Relays: got.GetRelays(), Via: got.GetVia()}, &adminpb.Peer{Relays: c.want, Via: c.wantVia})
 		})
@@ -75,7 +76,7 @@ func TestRelayStatus(t *testing.T) {
 		Failures: []gossip.DialFailure{{Address: "a:1", Error: "refused"}},
 		Relays:   []gossip.Relay{{ID: pki.ID{1}, Name: "vm", Addresses: []string{"b:1"}, Register: register, Throttled: true, Since: noon}},
 	}
-	p.Relaying = Relaying{Edges: []pki.ID{{2}}, Connections: 1, Bytes: 2, Rate: 3, Limit: 4, Waited: time.Second, Throttled: true, Full: true}
+	p.Relaying = core.Relaying{Edges: []pki.ID{{2}}, Connections: 1, Bytes: 2, Rate: 3, Limit: 4, Waited: time.Second, Throttled: true, Full: true}
 	vm := pki.ID{1}.String()
 	wantMessage(t, snapshotOf(p).GetSelf().GetRelay(), &adminpb.RelayStatus{
 		Use: []string{"auto"}, Needed: true, Witness: vm, WitnessName: "vm", Error: "no other relay",
@@ -89,12 +90,12 @@ func TestRelayStatus(t *testing.T) {
 	})
 
 	// The setting relay.use = "none" is shown as an empty list.
-	p.Gossip.Relay, p.Relaying = gossip.RelayStatus{Use: []string{"none"}}, Relaying{}
+	p.Gossip.Relay, p.Relaying = gossip.RelayStatus{Use: []string{"none"}}, core.Relaying{}
 	wantMessage(t, snapshotOf(p).GetSelf().GetRelay(), &adminpb.RelayStatus{Relaying: &adminpb.Relaying{}})
 }
 
 func TestLongDialErrorStaysValidUTF8(t *testing.T) {
-	got := dialFailureOf(DialFailure{Error: "x" + strings.Repeat("é", maxDialError)})
+	got := dialFailureOf(core.DialFailure{Error: "x" + strings.Repeat("é", maxDialError)})
 	if _, err := proto.Marshal(got); err != nil || len(got.GetError()) > maxDialError+3 {
 		t.Errorf("got %d bytes and marshal error %v, want a truncated error that marshals", len(got.GetError()), err)
 	}

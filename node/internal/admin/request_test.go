@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
@@ -76,7 +77,7 @@ func TestNominateRequestRefused(t *testing.T) {
 // wantInvalid checks that err is an ErrInvalid with exactly the given text.
 func wantInvalid(t *testing.T, err error, want string) {
 	t.Helper()
-	if err == nil || err.Error() != want || !errors.Is(err, ErrInvalid) {
+	if err == nil || err.Error() != want || !errors.Is(err, core.ErrInvalid) {
 		t.Errorf("got error\n\t%v, want\n\t%s", err, want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // Restart checks the next program, and starts the restart.
 func (s *service) Restart(context.Context, *adminpb.RestartRequest) (*adminpb.RestartResponse, error) {
-	plan, err := s.node.Restart()
+	plan, err := s.node.Restarter.Restart()
 	if err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func (s *service) Restart(context.Context, *adminpb.RestartRequest) (*adminpb.Re
 
 // AwaitRestart waits until the new program is ready.
 func (s *service) AwaitRestart(ctx context.Context, pb *adminpb.AwaitRestartRequest) (*adminpb.AwaitRestartResponse, error) {
-	outcomes, err := s.node.AwaitRestart(ctx, pb.GetId())
+	outcomes, err := s.node.Restarter.Await(ctx, pb.GetId())
 	if err != nil {
 		return nil, err
 	}

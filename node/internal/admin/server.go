@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/base"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
@@ -22,29 +22,24 @@ import (
 // limit of a gRPC client.
 const MaxMessage = 4 << 20
 
-// NewServer returns the admin API server, to be served on a listener from [Listen]. Its streams end
-// when ring is closed, and GracefulStop waits for them until then. Watchers receive their history
-// from past, which the node fills. The server adds its running calls to commands, except for watches and sessions.
-func NewServer(node Node, ring *Ring, past *History, commands *base.TaskSet, log *slog.Logger) *grpc.Server {
-	recoverer := base.NewRecoverer(log)
+// NewServer returns the admin API server of a node.
+func NewServer(node Config) *grpc.Server {
+	recoverer := base.NewRecoverer(node.Log)
 	server := grpc.NewServer(
 		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.ForceServerCodecV2(grpcx.Codec{}),
-		grpc.ChainUnaryInterceptor(guardCall(recoverer), trackCall(commands)),
-		grpc.ChainStreamInterceptor(guardStream(recoverer), trackStream(commands)),
+		grpc.ChainUnaryInterceptor(guardCall(recoverer), trackCall(node.Commands)),
+		grpc.ChainStreamInterceptor(guardStream(recoverer), trackStream(node.Commands)),
 	)
-	server.RegisterService(grpcx.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node, ring: ring, past: past, commands: commands})
-	registerReflection(server, ring)
+	server.RegisterService(grpcx.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node})
+	registerReflection(server, node.Events)
 	return server
 }
 
 // service implements the admin API. It answers reads from snapshots, and passes other requests to
-// the node after validating them. Its only state is the recent events and history, and the running commands.
+// the subsystems after validating them. It has no state of its own.
 type service struct {
 	adminpb.UnimplementedAdminServer
-	node     Node
-	ring     *Ring
-	past     *History
-	commands *base.TaskSet // nil for other members
+	node Config
 }
 
 // Show returns a current snapshot.
@@ -53,7 +48,7 @@ func (s *service) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Sn
 	if err != nil {
 		return nil, err
 	}
-	return snapshotOf(p, s.balancers(p.Now, "")...), nil
+	return snapshotOf(p, balancersOf(s.node.Services.EachBalancer, p.Now, "")...), nil
 }
 
 // Nominate issues a token. The token's secret appears only in the response.
@@ -62,7 +57,7 @@ func (s *service) Nominate(ctx context.Context, pb *adminpb.NominateRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	token, n, err := s.node.Nominate(ctx, req)
+	token, n, err := s.node.Enroller.Nominate(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -81,9 +76,9 @@ func (s *service) Tokens(ctx context.Context, _ *adminpb.TokensRequest) (*adminp
 		return nil, err
 	}
 	if p.Gossip == nil {
-		return nil, ErrNoNetwork
+		return nil, core.ErrNoNetwork
 	}
-	audit, err := s.node.Audit(ctx, false)
+	audit, err := s.node.Evictor.Audit(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +90,7 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 	if pb.GetTokenId() == "" {
 		return nil, invalidf("revoke: a token ID is required")
 	}
-	n, err := s.node.Revoke(ctx, pb.GetTokenId())
+	n, err := s.node.Evictor.Revoke(ctx, pb.GetTokenId())
 	if err != nil {
 		return nil, err
 	}
@@ -129,8 +124,9 @@ func (s *service) names(ctx context.Context) names {
 // two requests: one without a chain returns what the client needs to sign a chain, and the next one joins with it.
 func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.JoinResponse, error) {
 	if pb.GetFounder() {
-		joined, genesis, key, err := s.node.JoinRoot(ctx, pb.GetAt(), pb.GetChain())
+		joined, genesis, err := s.node.Enroller.JoinRoot(ctx, pb.GetAt(), pb.GetChain())
 		if err == nil && len(pb.GetChain()) == 0 {
+			key := s.node.Self.Identity.Key()
 			return &adminpb.JoinResponse{Genesis: genesis.Bytes(), Key: key[:]}, nil
 		}
 		return joinResponse(joined, err)
@@ -139,10 +135,10 @@ func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.J
 	if err != nil {
 		return nil, err
 	}
-	return joinResponse(s.node.Join(ctx, token, pb.GetAt()))
+	return joinResponse(s.node.Enroller.Join(ctx, token, pb.GetAt()))
 }
 
-func joinResponse(j Joined, err error) (*adminpb.JoinResponse, error) {
+func joinResponse(j core.Joined, err error) (*adminpb.JoinResponse, error) {
 	if err != nil {
 		return nil, withPortAdvice(err)
 	}
@@ -155,7 +151,7 @@ func joinResponse(j Joined, err error) (*adminpb.JoinResponse, error) {
 // JoinStatus reports why a join is being retried.
 func (s *service) JoinStatus(context.Context, *adminpb.JoinStatusRequest) (*adminpb.JoinStatusResponse, error) {
 	resp := &adminpb.JoinStatusResponse{}
-	if err := s.node.JoinRetry(); err != nil {
+	if err := s.node.Enroller.JoinRetry(); err != nil {
 		resp.Retrying = utf8Of(err.Error())
 	}
 	return resp, nil
@@ -177,7 +173,7 @@ func (s *service) Found(ctx context.Context, pb *adminpb.FoundRequest) (*adminpb
 		tokenModes = []pki.Mode{pki.Server, pki.Client}
 	}
 
-	f, err := s.node.Found(ctx, pb.GetNetwork(), tokenModes)
+	f, err := s.node.Enroller.Found(ctx, pb.GetNetwork(), tokenModes)
 	if err != nil {
 		return nil, withPortAdvice(err)
 	}

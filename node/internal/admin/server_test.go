@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -40,30 +41,11 @@ func TestShowFull(t *testing.T) {
 	}
 }
 
-// Nominate passes the request to the node with the default mode, and returns the node's token and nomination.
-func TestNominate(t *testing.T) {
-	w := newWorld(t)
-	node := &fakeNode{snapshot: w.snapshot(t), token: w.serverToken, result: w.nomination(w.serverToken)}
-	client, _ := serve(t, node)
-	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{TtlS: 60, Uses: 2, Label: "shelf"})
-	testutil.NoError(t, err)
-	if want := (gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 2, Label: "shelf"}); !reflect.DeepEqual(node.asked, want) {
-		t.Errorf("the node was asked for %+v, want %+v", node.asked, want)
-	}
-	if got.GetToken() != w.serverToken.Reveal() {
-		t.Errorf("got token %q, want the one that the node issued", got.GetToken())
-	}
-	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.snapshot)))
-}
-
-// Tokens lists both nominations in the node's snapshot: the server token and dan's client token.
-func TestTokens(t *testing.T) {
+// tokensOf lists both nominations in the node's snapshot: the server token and dan's client token.
+func TestTokensOf(t *testing.T) {
 	w := newWorld(t)
 	p := w.snapshot(t)
-	client, _ := serve(t, &fakeNode{snapshot: p})
-	got, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
-	testutil.NoError(t, err)
-	wantMessage(t, got, &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
+	wantMessage(t, tokensOf(p, access.Audit{}), &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
 		nominationOf(w.nomination(w.serverToken), namesOf(p)), nominationOf(w.nomination(w.danToken), namesOf(p)),
 	}})
 }
@@ -74,46 +56,18 @@ func TestTokensWithoutNetwork(t *testing.T) {
 	wantStatus(t, err, codes.FailedPrecondition, "this node has not joined a network")
 }
 
-// RevokeToken passes an ID prefix to the node and returns the revoked nomination. It refuses an empty ID.
-func TestRevokeToken(t *testing.T) {
+// joinResponse converts every field, and replaces invalid UTF-8.
+func TestJoinResponse(t *testing.T) {
 	w := newWorld(t)
-	node := &fakeNode{snapshot: w.snapshot(t), result: w.nomination(w.serverToken).Revoked(noon)}
-	client, _ := serve(t, node)
-	got, err := client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{TokenId: "0a1b"})
-	testutil.NoError(t, err)
-	if node.text != "0a1b" || got.GetNomination().GetRevokedAt() != noon.Unix() || got.GetNomination().GetNominatorName() != "ada" {
-		t.Errorf("the node revoked %q and the reply is %v, want 0a1b and a revoked nomination by ada", node.text, got)
-	}
-	_, err = client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{})
-	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
-}
-
-// Join passes the token and the address to the node, and returns the result with invalid UTF-8 replaced.
-func TestJoin(t *testing.T) {
-	w := newWorld(t)
-	node := &fakeNode{joined: Joined{
+	got, err := joinResponse(core.Joined{
 		Network: w.genesis.Network(), Acceptor: w.bob.ID(), Nominator: w.ada.ID(), Mode: pki.Client, Depth: 2,
 		Warning: "dial back: \xff", Observed: "10.0.0.9",
-	}}
-	client, _ := serve(t, node)
-	got, err := client.Join(t.Context(), &adminpb.JoinRequest{Token: w.danToken.Reveal(), At: "10.0.0.2:7402"})
+	}, nil)
 	testutil.NoError(t, err)
-	if want := w.danToken.ID().String() + " at 10.0.0.2:7402"; node.text != want {
-		t.Errorf("the node was asked to join by %q, want %q", node.text, want)
-	}
 	wantMessage(t, got, &adminpb.JoinResponse{
 		Network: w.genesis.Network().String(), Acceptor: w.bob.ID().String(), Nominator: w.ada.ID().String(), Mode: "client", Depth: 2,
 		Warning: "dial back: \uFFFD", ObservedAddress: "10.0.0.9",
 	})
-}
-
-// Found passes the name to the node and converts the result. The fake node prefixes the name with "a ", and its
-// tokens last one minute.
-func TestFound(t *testing.T) {
-	client, _ := serve(t, &fakeNode{})
-	got, err := client.Found(t.Context(), &adminpb.FoundRequest{Network: "home"})
-	testutil.NoError(t, err)
-	wantMessage(t, got, &adminpb.FoundResponse{Network: "a home", TokenTtlS: 60})
 }
 
 func TestLeave(t *testing.T) {
@@ -237,19 +191,19 @@ func calls(ctx context.Context, client adminpb.AdminClient, token pki.Token) map
 	}
 }
 
-// Each of the main RPCs maps a node's wrapped error to the same status code, and keeps the error's text.
+// Each RPC maps a node's wrapped error to the same status code, and keeps the error's text.
 func TestErrorCodes(t *testing.T) {
 	token := newWorld(t).serverToken
 	for _, c := range []struct {
 		err  error
 		want codes.Code
 	}{
-		{ErrNoNetwork, codes.FailedPrecondition},
-		{ErrHasNetwork, codes.FailedPrecondition},
-		{ErrRefused, codes.PermissionDenied},
-		{ErrUnreachable, codes.Unavailable},
-		{ErrInvalid, codes.InvalidArgument},
-		{ErrBusy, codes.ResourceExhausted},
+		{core.ErrNoNetwork, codes.FailedPrecondition},
+		{core.ErrHasNetwork, codes.FailedPrecondition},
+		{core.ErrRefused, codes.PermissionDenied},
+		{core.ErrUnreachable, codes.Unavailable},
+		{core.ErrInvalid, codes.InvalidArgument},
+		{core.ErrBusy, codes.ResourceExhausted},
 		{fanout.ErrQuery, codes.InvalidArgument},
 		{fanout.ErrBusy, codes.ResourceExhausted},
 		{records.ErrNoToken, codes.NotFound},
@@ -259,23 +213,23 @@ func TestErrorCodes(t *testing.T) {
 		// The code of a call that the node made itself is not passed on.
 		{status.Error(codes.Unavailable, "of another call"), codes.Unknown},
 		// If several errors match, the order of statusCodes decides.
-		{fmt.Errorf("%w: %w", ErrUnreachable, context.DeadlineExceeded), codes.Unavailable},
-		{errors.Join(ErrUnreachable, ErrRefused), codes.PermissionDenied},
+		{fmt.Errorf("%w: %w", core.ErrUnreachable, context.DeadlineExceeded), codes.Unavailable},
+		{errors.Join(core.ErrUnreachable, core.ErrRefused), codes.PermissionDenied},
 	} {
 		t.Run(strings.ReplaceAll(c.err.Error(), "\n", " and "), func(t *testing.T) {
 			err := fmt.Errorf("do it: %w", c.err)
 			client, _ := serve(t, &fakeNode{err: err})
-			for name, call := range calls(t.Context(), client, token) {
-				t.Run(name, func(t *testing.T) { wantStatus(t, call(), c.want, err.Error()) })
+			all := calls(t.Context(), client, token)
+			for _, name := range []string{"Show", "Watch", "Tokens", "Reload", "Leave"} { // those that the fake node answers
+				t.Run(name, func(t *testing.T) { wantStatus(t, all[name](), c.want, err.Error()) })
 			}
 		})
 	}
 }
 
-// The server refuses invalid and oversized requests itself. The fake node would record a Nominate or Join call.
+// The server refuses invalid and oversized requests itself. A Nominate or Join call that reached the fake node would panic.
 func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
-	node := &fakeNode{}
-	client, _ := serve(t, node)
+	client, _ := serve(t, &fakeNode{})
 	_, err := client.Nominate(t.Context(), &adminpb.NominateRequest{Uses: 10_001})
 	wantStatus(t, err, codes.InvalidArgument, "nominate: invalid number of uses 10001: must be between 1 and 10000")
 	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: "x"})
@@ -284,9 +238,8 @@ func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
 	testutil.NoError(t, err)
 	_, err = stream.Recv()
 	wantStatus(t, err, codes.InvalidArgument, "events: since_ms must not be negative, got -5")
-	if node.asked.Uses != 0 || node.text != "" {
-		t.Errorf("an invalid request reached the node: %+v, %q", node.asked, node.text)
-	}
+	_, err = client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{})
+	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
 	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: strings.Repeat("x", MaxMessage)})
 	if status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("oversized message: got %v, want ResourceExhausted", err)
@@ -303,23 +256,6 @@ func TestPanicFailsOnlyItsCall(t *testing.T) {
 	}
 }
 
-// The token has already been issued when names are looked up, so a failure to get them must not lose it.
-func TestNominateSucceedsWithoutNames(t *testing.T) {
-	w := newWorld(t)
-	node := &nameless{&fakeNode{token: w.serverToken, result: w.nomination(w.serverToken)}}
-	client, _ := serve(t, node)
-	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{})
-	testutil.NoError(t, err)
-	if got.GetToken() == "" || got.GetNomination().GetNominatorName() != "" {
-		t.Errorf("got %v, want a token and no nominator name", got.GetNomination())
-	}
-}
-
-// A nameless node fails every request for a snapshot, from which names are taken.
-type nameless struct{ *fakeNode }
-
-func (nameless) Snapshot(context.Context) (Snapshot, error) { return Snapshot{}, ErrBusy }
-
 // Counters lists the fake node's two counters in order. The second one is for a single gRPC method.
 func TestCounters(t *testing.T) {
 	client, _ := serve(t, &fakeNode{snapshot: newWorld(t).snapshot(t)})
@@ -330,16 +266,9 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// A checkingNode is a fake node that can check its services.
-type checkingNode struct{ *fakeNode }
-
-func (checkingNode) CheckService(context.Context, string) (routes, forwards []Rule, err error) {
-	return nil, nil, nil
-}
-
 // An empty service name is valid, so the error names the peer as the cause.
 func TestCheckServiceRefusesAPeer(t *testing.T) {
-	client, _ := serve(t, checkingNode{&fakeNode{}})
+	client, _ := serve(t, &fakeNode{})
 	_, err := client.CheckService(t.Context(), &adminpb.FindRequest{Peer: "node-b"})
 	wantStatus(t, err, codes.InvalidArgument, "check service: a peer cannot be specified")
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -21,7 +22,7 @@ import (
 
 // snapshotOf converts p to its admin API form. Ages are as of p.Now, and states are those of the
 // latest failure detection pass.
-func snapshotOf(p Snapshot, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
+func snapshotOf(p core.Snapshot, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	s.Self.Balancers = balancers
 
@@ -77,7 +78,7 @@ func lossOf(now time.Time, missing []gossip.Missing) *health.Loss {
 }
 
 // Findings diagnoses the node in p. The result is the same as in the admin API's snapshot.
-func Findings(p Snapshot) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
+func Findings(p core.Snapshot) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
 
 // fit drops details from s until it fits in MaxMessage, because a partial snapshot is better than
 // none. Only a view that is full of maximum-size member records needs this.
@@ -113,7 +114,7 @@ func byName(peers []gossip.Peer) []gossip.Peer {
 }
 
 // selfOf converts the node's own state. The fields about a network stay empty until the node has joined one.
-func selfOf(p Snapshot) *adminpb.Self {
+func selfOf(p core.Snapshot) *adminpb.Self {
 	self := &adminpb.Self{
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, Release: p.Release, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
 		Pid:  count(os.Getpid()),
@@ -180,7 +181,7 @@ func selfOf(p Snapshot) *adminpb.Self {
 }
 
 // ownSignatureOf converts the data signature of a node that has joined a network.
-func ownSignatureOf(p Snapshot) *adminpb.Signature {
+func ownSignatureOf(p core.Snapshot) *adminpb.Signature {
 	g := p.Gossip
 	own := &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 { // the node has published a heartbeat
@@ -193,7 +194,9 @@ func ownSignatureOf(p Snapshot) *adminpb.Signature {
 }
 
 // currentAge advances an age from the time of the state machine's snapshot to p.Now.
-func currentAge(p Snapshot, age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
+func currentAge(p core.Snapshot, age time.Duration) time.Duration {
+	return age + p.Now.Sub(p.Gossip.At)
+}
 
 // meanDivergence returns the mean divergence of the server-mode peers that are neither dead nor left.
 func meanDivergence(peers []gossip.Peer) (mean float64, ok bool) {
@@ -219,7 +222,7 @@ func clientsOf(peers []gossip.Peer) (n uint32) {
 	return n
 }
 
-func peerOf(p Snapshot, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
+func peerOf(p core.Snapshot, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	// The member record has only the epoch and the expiry of a certificate. A handshake shows more, but may be outdated.
 	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.CertificateEnds}
 	if shown, ok := p.Certificates[peer.ID]; ok && shown.Epoch >= peer.Epoch {

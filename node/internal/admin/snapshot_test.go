@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/sockets"
@@ -124,8 +125,8 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 }
 
 // bare returns the state of a node that has not joined a network.
-func (w world) bare() Snapshot {
-	return Snapshot{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
+func (w world) bare() core.Snapshot {
+	return core.Snapshot{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
 }
 
 // nominationOf converts every field, and leaves the names empty if they are unknown.
@@ -144,7 +145,7 @@ func TestNominationOf(t *testing.T) {
 }
 
 // full returns the largest possible state: a full view, with the longest chains and addresses that fit a member record.
-func (w world) full(t *testing.T) Snapshot {
+func (w world) full(t *testing.T) core.Snapshot {
 	t.Helper()
 	p := w.snapshot(t)
 	chain, last := w.adaChain, w.ada
@@ -168,12 +169,12 @@ func (w world) full(t *testing.T) Snapshot {
 			Addresses: longAddresses(view.MaxAddresses), Seeds: longAddresses(4),
 		}}})
 	}
-	p.Dials = map[pki.ID]Dials{}
+	p.Dials = map[pki.ID]core.Dials{}
 	for _, peer := range p.Gossip.Peers {
-		dials := Dials{Via: peer.Addresses[0] + "0"}
+		dials := core.Dials{Via: peer.Addresses[0] + "0"}
 		for _, address := range longAddresses(view.MaxRelays) {
 			peer.Relays = append(peer.Relays, view.Relay{Address: address + "0"})
-			dials.Failures = append(dials.Failures, DialFailure{Address: address, Error: strings.Repeat("e", 1000)})
+			dials.Failures = append(dials.Failures, core.DialFailure{Address: address, Error: strings.Repeat("e", 1000)})
 		}
 		p.Dials[peer.ID] = dials
 	}

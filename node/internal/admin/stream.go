@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -25,7 +26,7 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	}
 
 	if pb.GetRecheckData() {
-		s.node.RecheckData()
+		s.node.Replicator.Recheck()
 	}
 
 	ctx := stream.Context()
@@ -36,9 +37,9 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 			return err
 		}
 
-		snapshot := snapshotOf(p, s.balancers(p.Now, "")...)
+		snapshot := snapshotOf(p, balancersOf(s.node.Services.EachBalancer, p.Now, "")...)
 		if historySamples > 0 && p.Gossip != nil {
-			snapshot.History = s.past.recent(historySamples)
+			snapshot.History = s.node.History.recent(historySamples)
 			fit(snapshot)
 			historySamples = 0 // the history is sent only once
 		}
@@ -58,7 +59,7 @@ func (s *service) watchReadOnly(pb *adminpb.WatchRequest, stream grpc.ServerStre
 	return s.Watch(pb, stream)
 }
 
-// awaitChange waits for interval, and then until Node.Turn differs from turn. It returns false if
+// awaitChange waits for interval, and then until Config.Turn differs from turn. It returns false if
 // the stream should end.
 func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Duration) (bool, error) {
 	tick := time.NewTicker(interval)
@@ -70,7 +71,7 @@ func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Du
 			if s.node.Turn() != turn {
 				return true, nil
 			}
-		case <-s.ring.Closed():
+		case <-s.node.Events.Closed():
 			return false, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
@@ -87,7 +88,7 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 	if pb.GetFollow() {
 		return s.follow(age, stream)
 	}
-	for _, e := range s.ring.Since(age, time.Now()) {
+	for _, e := range s.node.Events.Since(age, time.Now()) {
 		if err := stream.Send(eventOf(e)); err != nil {
 			return err
 		}
@@ -98,7 +99,7 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 // follow sends the stored events that are younger than age and all later events, until the ring is
 // closed and drained. See [core.EventRing.Follow] for slow readers.
 func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[adminpb.Event]) error {
-	for e := range s.ring.FollowRecent(stream.Context(), age) {
+	for e := range s.node.Events.FollowRecent(stream.Context(), age) {
 		if err := stream.Send(eventOf(e)); err != nil {
 			return err
 		}
@@ -106,7 +107,7 @@ func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[ad
 	return stream.Context().Err()
 }
 
-func eventOf(e Event) *adminpb.Event {
+func eventOf(e core.LoggedEvent) *adminpb.Event {
 	out := &adminpb.Event{
 		Seq: e.Seq, TimeMs: unixMillis(e.Time), Kind: string(e.Kind), Severity: string(e.Severity), Name: utf8Of(e.Name), Detail: e.Detail,
 		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Roles: e.Roles.Names(),

@@ -38,7 +38,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Snapshot](ctx)
-		s := service{node: node, ring: core.NewEventRing(), past: NewHistory()}
+		s := service{node: node.config()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 
 		first := (<-stream.out).GetTimeMs()
@@ -67,7 +67,7 @@ func TestWatchRate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{snapshot: w.snapshot(t)}
 		stream := newStream[adminpb.Snapshot](t.Context())
-		s := service{node: node, ring: core.NewEventRing(), past: NewHistory()}
+		s := service{node: node.config()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 		seen := 0
 		read := started(func() error {
@@ -75,7 +75,7 @@ func TestWatchRate(t *testing.T) {
 				select {
 				case <-stream.out:
 					seen++
-				case <-s.ring.Closed():
+				case <-s.node.Events.Closed():
 					return nil
 				}
 			}
@@ -96,7 +96,7 @@ func TestWatchRate(t *testing.T) {
 		if last > before+1 || seen != last {
 			t.Errorf("snapshots continued although nothing changed: counted %d, then %d, then %d", before, last, seen)
 		}
-		s.ring.Close()
+		s.node.Events.Close()
 		if err := errors.Join(<-end, <-read); err != nil {
 			t.Error(err)
 		}
@@ -107,9 +107,9 @@ func TestWatchRate(t *testing.T) {
 // falls two batches behind.
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: core.NewEventRing()}
-		s.ring.Add(time.Now().Add(-time.Hour), eventWith("long ago"))
-		s.ring.Add(time.Now().Add(-time.Second), eventWith("just now"))
+		s := service{node: Config{Events: core.NewEventRing()}}
+		s.node.Events.Add(time.Now().Add(-time.Hour), eventWith("long ago"))
+		s.node.Events.Add(time.Now().Add(-time.Second), eventWith("just now"))
 		stream := newStream[adminpb.Event](t.Context())
 		end := started(func() error {
 			return s.Events(&adminpb.EventsRequest{Follow: true, SinceMs: 60_000}, stream)
@@ -118,7 +118,7 @@ func TestFollowLosesNothing(t *testing.T) {
 			t.Fatalf("the first event is %d, want 2: 1 is too old", got)
 		}
 		for seq := uint64(3); seq < 3+2*core.FollowBatch; seq++ {
-			s.ring.Add(time.Now(), eventWith(""))
+			s.node.Events.Add(time.Now(), eventWith(""))
 			if seq%3 == 0 { // lets the server run now and then, while the reader falls behind
 				synctest.Wait()
 			}
@@ -130,8 +130,8 @@ func TestFollowLosesNothing(t *testing.T) {
 		}
 		synctest.Wait()
 		// A new event is delivered even if it seems too old, and even if the ring is closed right after it.
-		s.ring.Add(time.Now().Add(-time.Hour), eventWith("a clock was set back"))
-		s.ring.Close()
+		s.node.Events.Add(time.Now().Add(-time.Hour), eventWith("a clock was set back"))
+		s.node.Events.Close()
 		if got := (<-stream.out).GetSeq(); got != 3+2*core.FollowBatch {
 			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*core.FollowBatch)
 		}
@@ -144,19 +144,19 @@ func TestFollowLosesNothing(t *testing.T) {
 // If the ring drops events before a slow follower has read them, one gap event takes their place.
 func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: core.NewEventRing()}
-		for range RingSize + 7 { // events dropped before the reader arrived are not a gap
-			s.ring.Add(time.Now(), eventWith(""))
+		s := service{node: Config{Events: core.NewEventRing()}}
+		for range core.RingSize + 7 { // events dropped before the reader arrived are not a gap
+			s.node.Events.Add(time.Now(), eventWith(""))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Event](ctx)
 		end := started(func() error { return s.Events(&adminpb.EventsRequest{Follow: true}, stream) })
-		if e := <-stream.out; e.GetSeq() != 8 || e.GetKind() == string(KindGap) {
+		if e := <-stream.out; e.GetSeq() != 8 || e.GetKind() == string(core.KindGap) {
 			t.Fatalf("the first event is %v, want seq 8 and no gap", e)
 		}
-		synctest.Wait()      // a batch is taken, and its second event waits for the reader
-		for range RingSize { // replaces every event in the ring
-			s.ring.Add(time.Now(), eventWith(""))
+		synctest.Wait()           // a batch is taken, and its second event waits for the reader
+		for range core.RingSize { // replaces every event in the ring
+			s.node.Events.Add(time.Now(), eventWith(""))
 		}
 		for seq := uint64(9); seq < 8+core.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
@@ -166,12 +166,12 @@ func TestFollowReportsAGap(t *testing.T) {
 		e := <-stream.out
 		// Events 8 to 7+core.FollowBatch were delivered, and the ring now begins at RingSize+8.
 		// The gap thus covers RingSize-core.FollowBatch = 9744 events.
-		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
+		if e.GetKind() != string(core.KindGap) || e.GetSeq() != core.RingSize+7 || e.GetSeverity() != "warning" ||
 			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
 			t.Errorf("got %v, want a gap warning about 9744 events", e)
 		}
-		if got := (<-stream.out).GetSeq(); got != RingSize+8 {
-			t.Errorf("after the gap: got event %d, want %d", got, RingSize+8)
+		if got := (<-stream.out).GetSeq(); got != core.RingSize+8 {
+			t.Errorf("after the gap: got event %d, want %d", got, core.RingSize+8)
 		}
 		cancel()
 		if err := <-end; !errors.Is(err, context.Canceled) {

@@ -3,19 +3,19 @@ package admin
 import (
 	"context"
 
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// SetTags changes this node's tags.
+// SetTags changes this node's tags atomically, and returns the resulting tags.
 func (s *service) SetTags(ctx context.Context, pb *adminpb.SetTagsRequest) (*adminpb.SetTagsResponse, error) {
-	tags, err := s.node.ChangeTags(ctx, pb.GetSet(), pb.GetRemove())
-	if err != nil {
+	if err := s.node.Tags.Store(ctx, pb.GetSet(), pb.GetRemove()); err != nil {
 		return nil, err
 	}
-	return &adminpb.SetTagsResponse{Tags: tagsOf(tags)}, nil
+	return &adminpb.SetTagsResponse{Tags: tagsOf(s.node.Tags.List())}, nil
 }
 
-func tagsOf(tags []Tag) (out []*adminpb.Tag) {
+func tagsOf(tags []core.Tag) (out []*adminpb.Tag) {
 	for _, t := range tags {
 		out = append(out, &adminpb.Tag{Key: t.Key, Value: t.Value, Origin: t.Origin})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/audit"
+	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
@@ -167,7 +168,7 @@ var userLimits = []limitGroup{
 	{"Local limits", []limit{
 		{"Size of the configuration file", config.MaxFileSize, "bytes"},
 		{"Size of an admin API message", admin.MaxMessage, "bytes"},
-		{"Events retained per node", admin.RingSize, ""},
+		{"Events retained per node", core.RingSize, ""},
 		{"Audit entries a minute per member and service", audit.MaxPerKey, ""},
 		{"Repeated audit entries a minute in all", audit.MaxRepeats, ""},
 		{"Nodes in a simulation", sim.MaxNodes, ""},

@@ -73,10 +73,10 @@ type Instance struct {
 	Queries    *queries.Queries
 	Relays     *network.Relays
 	Replicator *replication.Replicator
+	Restarter  *restart.Restarter
 	Services   *services.Services
 	Tags       *members.Tags
 	ports      *network.Ports
-	restarter  *restart.Restarter
 }
 
 // open opens the data directory dir, creating it and the node's identity if necessary, and locks it

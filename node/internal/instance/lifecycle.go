@@ -28,7 +28,7 @@ func (n *Instance) run() {
 	}
 	if errors.Is(err, core.ErrFlushTimeout) {
 		// The final write is still in progress. closeDir waits for it, which run must not do.
-		n.restarter.Cancel()
+		n.Restarter.Cancel()
 		go func() { _ = closeDir() }()
 	} else {
 		err = errors.Join(err, closeDir())
@@ -39,12 +39,12 @@ func (n *Instance) run() {
 
 // closeDir closes the data directory. After a stop for a restart, it hands its lock and the node's sockets to the program.
 func (n *Instance) closeDir(saved bool) error {
-	if !n.restarter.Begun() {
-		n.restarter.Finish(nil, saved)
+	if !n.Restarter.Begun() {
+		n.Restarter.Finish(nil, saved)
 		return n.Dir.Close()
 	}
 	lock, err := n.Dir.CloseLocked()
-	n.restarter.Finish(lock, saved)
+	n.Restarter.Finish(lock, saved)
 	return err
 }
 
@@ -68,7 +68,7 @@ func (n *Instance) serveUntilStopped() error {
 	n.Life.MarkStopping()
 	var drainErr error
 	n.Loop.RunJobsDuring(func() { // the handlers of the remaining calls may need the loop
-		if n.restarter.Begun() {
+		if n.Restarter.Begun() {
 			n.pause()
 		} else {
 			drainErr = n.drain()
@@ -95,7 +95,7 @@ func (n *Instance) shutdown() {
 
 	switch {
 	case n.adminServer == nil:
-	case n.restarter.Begun(): // the commands have ended, and the peers are waiting
+	case n.Restarter.Begun(): // the commands have ended, and the peers are waiting
 		network.CloseServerSoon(n.adminServer)
 	default:
 		network.CloseServer(n.adminServer)
@@ -137,7 +137,7 @@ func (n *Instance) Leave(ctx context.Context) error {
 
 // quit asks the node to stop. If the node never ran, quit also closes it.
 func (n *Instance) quit() {
-	n.restarter.Cancel()
+	n.Restarter.Cancel()
 	n.Life.RequestStop()
 	if !n.Life.Begin() { // run or an earlier quit completes the shutdown
 		return

@@ -59,6 +59,9 @@ func (n *Instance) Snapshot(ctx context.Context) (core.Snapshot, error) {
 	return p, nil
 }
 
+// Turn returns a counter that increases whenever the node's state may have changed. It is cheap.
+func (n *Instance) Turn() uint64 { return n.Loop.Counts().Turns }
+
 // MarkMonitored records that the program serves the node's metrics.
 func (n *Instance) MarkMonitored() { n.monitored.Store(true) }
 

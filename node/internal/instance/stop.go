@@ -87,8 +87,8 @@ func (n *Instance) pause() {
 	n.ports.HandOver()
 	time.Sleep(restart.AcceptedTime)
 	began := time.Now()
-	n.restarter.KeepPaths(n.Relays.Suspend())
-	inbound, cancel := n.restarter.Pause(inflight.Server, restart.PauseTime)
+	n.Restarter.KeepPaths(n.Relays.Suspend())
+	inbound, cancel := n.Restarter.Pause(inflight.Server, restart.PauseTime)
 	defer cancel()
 	lost.Calls, lost.Unconfirmed = n.drainInbound(inbound)
 	n.Replicator.Close(inbound)
@@ -99,18 +99,18 @@ func (n *Instance) pause() {
 	if m := n.Self.Member(); m != nil {
 		m.Registry.AnnounceRestart()
 	}
-	outbound, cancel := n.restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
+	outbound, cancel := n.Restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
 	defer cancel()
 	n.Loop.Go(func() { n.showRecords(outbound) })
 	network.DrainServer(outbound, n.Services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	n.Services.Routes.HandOverBackends(sockets)
-	n.restarter.KeepBackends(n.Services.Routes.KnownBackends())
+	n.Restarter.KeepBackends(n.Services.Routes.KnownBackends())
 	lost.Calls += sockets.Unkept() + calls.ShedCount() - shedBefore
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.Relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls
-	n.restarter.CountCutWork(&lost)
+	n.Restarter.CountCutWork(&lost)
 	n.losses = lost
 	if lost.Calls+lost.Unconfirmed > 0 {
 		n.Log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)
@@ -164,6 +164,16 @@ func (n *Instance) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed i
 	cut()
 	relayDrain.Wait()
 	return cutCalls, cutUnconfirmed
+}
+
+// AwaitLosses blocks until the node has stopped or ctx ends, and returns what the stop has cut.
+func (n *Instance) AwaitLosses(ctx context.Context) (inflight.Losses, error) {
+	select {
+	case <-n.Life.Stopped:
+		return n.losses, nil
+	case <-ctx.Done():
+		return inflight.Losses{}, ctx.Err()
+	}
 }
 
 // logTimeout logs what stop.timeout has cut.

@@ -60,7 +60,7 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 	})
 
 	n.Services = n.newServices(registered)
-	n.restarter = n.newRestarter()
+	n.Restarter = n.newRestarter()
 	n.Inspection = n.newInspection()
 
 	n.Evictor = members.NewEvictor(members.EvictorConfig{
@@ -80,6 +80,10 @@ func (n *Instance) wire(identity *pki.Identity, registered *transport.Collector)
 			return n.Relays.TokenAddresses(ctx, n.Dialer.TokenAddresses())
 		},
 	})
+
+	if !opt.NoAdmin {
+		n.Inspection.Answer = admin.ReadOnly(n.AdminConfig())
+	}
 
 	n.Loop.Wire(core.Network{
 		Call: n.Self.Call, Follow: n.Self.Follow, Explain: n.Self.Explain, Classify: n.Self.Classify,
@@ -106,21 +110,17 @@ func (n *Instance) newServices(registered *transport.Collector) *services.Servic
 func (n *Instance) newLoop(id pki.ID) *core.Loop {
 	return core.NewLoop(core.LoopConfig{
 		ID: id, Started: n.started, Dir: n.Dir, Life: n.Life, Events: n.Events, Log: n.Log,
-		Restarts: func() bool { return n.restarter.Begun() },
+		Restarts: func() bool { return n.Restarter.Begun() },
 	})
 }
 
 // newInspection is the part of wire that builds the inspection subsystem. It needs the queries and the services.
 func (n *Instance) newInspection() *queries.Inspection {
-	cfg := queries.InspectionConfig{
+	return queries.NewInspection(queries.InspectionConfig{
 		Dir: n.Dir, Loop: n.Loop, Life: n.Life, Self: n.Self, Events: n.Events, Panics: n.Panics,
 		LocalSnapshot: n.Snapshot, FindingKinds: findingKinds,
 		Resolve: n.Queries.ResolveServer, AddressesOf: n.Queries.AddressesOf, NameOf: n.Services.NameOf, RolesCommand: n.Services.RolesCommand,
-	}
-	if !n.opt.NoAdmin {
-		cfg.Answer = admin.ReadOnly(inspectedBackend{adminBackend{n}}, n.Events.Ring, n.history)
-	}
-	return queries.NewInspection(cfg)
+	})
 }
 
 // findingKinds returns the kinds of the findings of the node in p.

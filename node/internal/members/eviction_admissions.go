@@ -40,8 +40,18 @@ func (e *Evictor) savedNetwork(ctx context.Context, reported []records.Admission
 	return access.New(facts), nil
 }
 
-// Admissions lists the members in this node's records and in found, or those that match a name or ID prefix.
-func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admissions) (core.Admissions, error) {
+// Admissions lists the members that any node has a record of, or those that match a name or ID prefix.
+func (e *Evictor) Admissions(ctx context.Context, peer string) (core.Admissions, error) {
+	return e.admissionsWith(ctx, peer, e.AskAdmissions(ctx, peer, nil))
+}
+
+// LocalAdmissions is like Admissions, but uses only this node's records.
+func (e *Evictor) LocalAdmissions(ctx context.Context, peer string) (core.Admissions, error) {
+	return e.admissionsWith(ctx, peer, lookup.Admissions{})
+}
+
+// admissionsWith lists the members that match peer in this node's records and in found.
+func (e *Evictor) admissionsWith(ctx context.Context, peer string, found lookup.Admissions) (core.Admissions, error) {
 	var unsaved error
 	network, err := e.savedNetwork(ctx, found.Records, &unsaved)
 	if err != nil {

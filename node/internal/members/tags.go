@@ -208,6 +208,10 @@ func (t *Tags) Load() {
 // Store removes some tags and then stores others, or changes nothing. It replaces the program's tags with the same keys.
 // It waits for the disk.
 func (t *Tags) Store(ctx context.Context, set map[string]string, remove []string) error {
+	if len(set)+len(remove) == 0 {
+		return nil
+	}
+
 	t.fileMu.Lock()
 	defer t.fileMu.Unlock()
 
