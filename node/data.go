@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -91,11 +91,12 @@ func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32
 }
 
 func (n *Node) load(ctx context.Context, opt store.LoadOptions, next func() ([][]float32, bool, error)) (Loaded, error) {
-	l, err := n.instance().Replicator.Load(ctx, opt, func() (core.LoadBatch, error) {
+	l, err := n.instance().Replicator.Load(ctx, opt, func() (replication.LoadBatch, error) {
 		samples, more, err := next()
-		return core.LoadBatch{Samples: samples, More: more}, err
+		return replication.LoadBatch{Samples: samples, More: more}, err
 	})
-	return Loaded{Added: l.Added, Duplicates: l.Duplicates, Stat: DataStat(l.Stat), Removed: l.Removed, Displaced: l.Displaced}, err
+	stat := DataStat{Count: l.Stat.Count, Dimension: l.Stat.Dimension, Bytes: l.Stat.Bytes, Received: l.Stat.Received}
+	return Loaded{Added: l.Added, Duplicates: l.Duplicates, Stat: stat, Removed: l.Removed, Displaced: l.Displaced}, err
 }
 
 // DrawData returns up to count distinct samples, chosen at random from the node's data. If the network

@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/store"
@@ -22,7 +21,7 @@ const FirstTokenLife = members.TokenLife
 //
 // Found returns [node.ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
 // interrupted, Found completes it with the existing keys.
-func Found(dir string, cfg config.Config, network string, tokenModes ...pki.Mode) (core.Founded, error) {
+func Found(dir string, cfg config.Config, network string, tokenModes ...pki.Mode) (members.Founded, error) {
 	return instance.Found(dir, cfg, network, tokenModes)
 }
 

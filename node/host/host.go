@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/sockets"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -103,7 +104,7 @@ func (n *Node) Entered() <-chan struct{} { return n.instance().Life.Entered }
 //
 // Join returns [node.ErrHasNetwork] if the node already belongs to a network, [node.ErrRefused] if the token
 // is rejected, and [node.ErrUnreachable] if no member responds.
-func (n *Node) Join(ctx context.Context, token pki.Token, at string) (core.Joined, error) {
+func (n *Node) Join(ctx context.Context, token pki.Token, at string) (members.Joined, error) {
 	return n.instance().Enroller.Join(ctx, token, at)
 }
 
@@ -117,6 +118,6 @@ func (n *Node) JoinUntil(ctx context.Context, token pki.Token, at string) error 
 func (n *Node) Snapshot(ctx context.Context) (Snapshot, error) { return n.instance().Snapshot(ctx) }
 
 // DataStat returns the number and size of the samples that the node stores.
-func (n *Node) DataStat(context.Context) (core.DataStat, error) {
+func (n *Node) DataStat(context.Context) (store.Stat, error) {
 	return n.instance().Replicator.Stat()
 }

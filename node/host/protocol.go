@@ -5,6 +5,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/latency"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/wire"
 )
@@ -15,7 +16,7 @@ const (
 	BroadcastLife   = records.BroadcastLife // how long members pass on a broadcast
 	MaxAdminMessage = admin.MaxMessage      // in bytes
 	MaxEvents       = core.RingSize         // that a node retains
-	MaxForget       = core.MaxForget        // peers in one request
+	MaxForget       = queries.MaxForget     // peers in one request
 	Unmeasured      = latency.Unmeasured    // the latency group of a peer whose RTT is unknown
 )
 

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -28,11 +29,11 @@ func SharesPort(address string) bool { return sockets.SharesPort(address) }
 
 // RegisterAddresses returns the registration addresses for a node's tokens.
 func RegisterAddresses(advertised []string, configured bool, gossip, register string) []string {
-	return core.RegisterAddresses(advertised, configured, gossip, register)
+	return network.RegisterAddresses(advertised, configured, gossip, register)
 }
 
 // DNSAdvice is the advice for a [DNSFailure].
-const DNSAdvice = core.DNSAdvice
+const DNSAdvice = network.DNSAdvice
 
 // DNSFailure reports whether the error with the given text is a failure to resolve a host name. It
 // takes text because gRPC keeps nothing else of the error from a dial.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -102,7 +102,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 // changeRoles runs a request to change roles on operator, and adds its result to the trace. The faults can leave
 // no server to confirm a removal, which must apply all the same.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
-	done, err := operator.parts.Evictor.SetRoles(m.t.Context(), core.RolesRequest{RoleRequest: req})
+	done, err := operator.parts.Evictor.SetRoles(m.t.Context(), members.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
 	return unlessApplied(err)
 }
@@ -122,8 +122,8 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 }
 
 // rule evicts or vouches on the first member.
-func (m *removalModel) rule(req gossip.RevocationRequest) core.RevocationResult {
-	done, err := m.first.parts.Evictor.ApplyRevocation(m.t.Context(), core.RevocationRequest{RevocationRequest: req})
+func (m *removalModel) rule(req gossip.RevocationRequest) members.RevocationResult {
+	done, err := m.first.parts.Evictor.ApplyRevocation(m.t.Context(), members.RevocationRequest{RevocationRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
 	testutil.NoError(m.t, unlessApplied(err))
 	return done

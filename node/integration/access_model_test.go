@@ -14,8 +14,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -115,7 +115,7 @@ func (m *accessModel) age() {
 	retired := m.joinRoot(100, m.founder, first.testNode, m.withRules)
 	m.advance(5 * time.Second)
 	retired.fillTables(smallTable)
-	req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: retired.ID()}}
+	req := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: retired.ID()}}
 	retired.stop()
 	testutil.Must(operatorAt{first.testNode, m.founder}.rule(context.Background(), req))
 }
@@ -357,10 +357,10 @@ func (m *accessModel) change(target *modelMember) {
 	recordsBefore := m.members[0].parts.Self.Trust().Revocations
 	withoutRole := m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := m.at(operator).rule
-	preview, err := rule(context.Background(), core.RevocationRequest{RevocationRequest: req, DryRun: true})
-	var done core.RevocationResult
+	preview, err := rule(context.Background(), members.RevocationRequest{RevocationRequest: req, DryRun: true})
+	var done members.RevocationResult
 	if err == nil {
-		done, err = rule(context.Background(), core.RevocationRequest{RevocationRequest: req})
+		done, err = rule(context.Background(), members.RevocationRequest{RevocationRequest: req})
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
 	err = unlessApplied(err)

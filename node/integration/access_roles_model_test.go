@@ -10,8 +10,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -30,7 +30,7 @@ type grantKey struct {
 type modelGrant struct{ holds, mayGrant bool }
 
 // record notes the grants that a command has reported.
-func (m *accessModel) record(done core.RevocationResult) {
+func (m *accessModel) record(done members.RevocationResult) {
 	for _, g := range done.Grants {
 		m.grants[grantKey{g.Signer, g.Chain, g.Token}] = modelGrant{!g.Roles.IsZero(), !g.MayGrant.IsZero()}
 	}

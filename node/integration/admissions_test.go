@@ -14,9 +14,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -26,7 +26,7 @@ import (
 )
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
-func (tn *testNode) admissions(peer string) core.Admissions {
+func (tn *testNode) admissions(peer string) members.Admissions {
 	return testutil.Must(tn.parts.Evictor.Admissions(context.Background(), peer))
 }
 
@@ -114,7 +114,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
-			revoke := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: parsed(t, standingToken).ID().String(),
+			revoke := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: parsed(t, standingToken).ID().String(),
 				KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
@@ -155,7 +155,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, node.ErrRefused) {
 			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
-		byFounderKey := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: nodes[0].ID(), Founder: true}}
+		byFounderKey := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
 			if _, err := nodes[1].parts.Evictor.ApplyRevocation(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
@@ -178,16 +178,16 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
 		rule := root.parts.Evictor.ApplyRevocation
-		plan := testutil.Must(rule(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target.ID(), KeepOthers: true,
+		plan := testutil.Must(rule(ctx, members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
 		for _, r := range plan.Revocations {
 			signed = append(signed, testutil.Must(r.Sign(root.founderKey(), plan.Network)).AppendBinary(nil))
 		}
-		if _, err := rule(ctx, core.RevocationRequest{Signed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := rule(ctx, members.RevocationRequest{Signed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("submitting only part of the plan: got %v, want ErrNotAbove", err)
 		}
-		testutil.Must(rule(ctx, core.RevocationRequest{Signed: signed}))
+		testutil.Must(rule(ctx, members.RevocationRequest{Signed: signed}))
 		nw.advance(time.Second)
 		stolen.expectRefusedBy("evicted by the founder key", root, child)
 		stopAll(nodes)
@@ -211,7 +211,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 

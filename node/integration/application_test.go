@@ -218,7 +218,7 @@ func TestApplicationNamesakes(t *testing.T) {
 		}
 		for i, want := range []int{15, 5, 5} {
 			stats := providers[i].serviceStats()
-			if got := len(backends[i].all()); got != want || stats.Errors["Unimplemented"] != 0 {
+			if got := len(backends[i].all()); got != want || stats.Errors[codes.Unimplemented] != 0 {
 				t.Errorf("%s: the backend got %d calls, want %d; the route counted the errors %v", protocols[i], got, want, stats.Errors)
 			}
 		}

@@ -18,7 +18,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/proto/health"
@@ -166,14 +165,13 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 				t.Errorf("got the errors %+v, want %+v", recent, want)
 			}
 			for _, tn := range []*testNode{p.own, p.far} {
-				snapshot := tn.adminSnapshot()
-				want := []core.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
-				if got := snapshot.ServiceStats[0].Methods; !slices.Equal(got, want) {
+				want := []inflight.MethodCount{{Method: method, Code: codes.PermissionDenied, Calls: 10}}
+				if got := *tn.adminSnapshot().ServiceStats[0].Methods; !slices.Equal(got, want) {
 					t.Errorf("%s: got the methods %+v, want %+v", tn.name, got, want)
 				}
-				if rule := slices.Concat(snapshot.Routes, snapshot.Forwards)[0]; !rule.MostlyErrors {
-					t.Errorf("%s: got %+v, want MostlyErrors", tn.name, rule)
-				}
+			}
+			if forward, route := p.own.adminSnapshot().Forwards[0], p.far.adminSnapshot().Routes[0]; !forward.MostlyErrors || !route.MostlyErrors {
+				t.Errorf("got %+v and %+v, want MostlyErrors in both", forward, route)
 			}
 			p.advance(30 * time.Second)
 			if p.own.adminSnapshot().Forwards[0].MostlyErrors || p.own.recentErrors()["n0"].Rate > 0 {
@@ -201,9 +199,9 @@ func TestUnknownMethodsGetNoName(t *testing.T) {
 		p.far.allow(p.far)
 		callUnknown(time.Second)
 		for _, tn := range []*testNode{p.own, p.far} {
-			methods := tn.adminSnapshot().ServiceStats[0].Methods
-			named := slices.DeleteFunc(methods, func(m core.MethodCalls) bool { return m.Method == inflight.OtherMethods })
-			if want := []core.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
+			methods := *tn.adminSnapshot().ServiceStats[0].Methods
+			named := slices.DeleteFunc(methods, func(m inflight.MethodCount) bool { return m.Method == inflight.OtherMethods })
+			if want := []inflight.MethodCount{{Method: say, Code: codes.OK, Calls: 1}}; !slices.Equal(named, want) {
 				t.Errorf("%s: got the named methods %+v, want %+v", tn.name, named, want)
 			}
 		}

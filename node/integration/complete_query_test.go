@@ -14,9 +14,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -327,7 +327,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
 		_, keepErr := founder.parts.Evictor.ApplyRevocation(context.Background(),
-			core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parentID, KeepOthers: true}})
+			members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, node.ErrUnreachable) || !errors.Is(keepErr, node.ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)
 		}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -43,7 +43,7 @@ func (tn *testNode) grantsWeb(c pki.Chain) (granted bool) {
 
 // retire evicts a member and keeps its descendants.
 func (o operatorAt) retire(id pki.ID) error {
-	_, err := o.rule(o.nw.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true}})
+	_, err := o.rule(o.nw.t.Context(), members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true}})
 	return err
 }
 
@@ -83,7 +83,7 @@ func TestRemovalNeedsAnotherServer(t *testing.T) {
 					operator.founder = root.founderKey()
 				}
 				rule := func(req gossip.RevocationRequest) error {
-					_, err := operator.rule(nw.t.Context(), core.RevocationRequest{RevocationRequest: req})
+					_, err := operator.rule(nw.t.Context(), members.RevocationRequest{RevocationRequest: req})
 					return err
 				}
 				setRoles := func(req access.RoleRequest) error {
@@ -335,7 +335,7 @@ func TestRetirementFetchesRemovals(t *testing.T) {
 					})
 				}
 
-				plan := testutil.Must(root.parts.Evictor.ApplyRevocation(nw.t.Context(), core.RevocationRequest{
+				plan := testutil.Must(root.parts.Evictor.ApplyRevocation(nw.t.Context(), members.RevocationRequest{
 					RevocationRequest: gossip.RevocationRequest{Peer: signerID, KeepOthers: true},
 				}))
 				nw.settle()

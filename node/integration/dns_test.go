@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
@@ -151,7 +151,7 @@ func TestIsolationNamesDNS(t *testing.T) {
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
 					n.start()
 					nw.advance(3 * time.Minute)
-					if events := n.eventDetails(gossip.KindIsolated); len(events) != 1 || !strings.HasSuffix(events[0], core.DNSAdvice) {
+					if events := n.eventDetails(gossip.KindIsolated); len(events) != 1 || !strings.HasSuffix(events[0], network.DNSAdvice) {
 						t.Errorf("got isolation events %q, want one that ends with the DNS advice", events)
 					}
 					n.stop()

@@ -190,7 +190,7 @@ func TestUndoneDrainKeepsADeadBackendWithdrawn(t *testing.T) {
 			if state == "unhealthy" {
 				p.backend.health.Shutdown()
 			}
-			p.waitFor(5*time.Second, "the backend is "+state, func() bool { return p.far.adminSnapshot().Routes[0].Health == state })
+			p.waitFor(5*time.Second, "the backend is "+state, func() bool { return string(p.far.adminSnapshot().Routes[0].Health) == state })
 		}
 		p.far.setDrain(false)
 		p.advance(time.Second)

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -172,7 +172,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		}
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
-		byPrefix := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: token.ID().String()[:6]}}
+		byPrefix := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: token.ID().String()[:6]}}
 		if _, err := f.parts.Evictor.ApplyRevocation(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{stolen, n1, n2, n3}, 3)
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
-		req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
+		req := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
 		planned, err := n1.parts.Evictor.ApplyRevocation(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
@@ -207,7 +207,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n1.parts.Evictor.ApplyRevocation(context.Background(), core.RevocationRequest{Signed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Evictor.ApplyRevocation(context.Background(), members.RevocationRequest{Signed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -286,7 +286,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			token := n1.newToken(node.NominateRequest{})
 			nw.settle()
 			if _, err := founder.parts.Evictor.ApplyRevocation(context.Background(),
-				core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
+				members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
 			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
@@ -378,7 +378,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := tn.parts.Evictor.ApplyRevocation(context.Background(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Evictor.ApplyRevocation(context.Background(), members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, Force: true}})
 	return err
 }
 

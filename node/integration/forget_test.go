@@ -6,8 +6,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -15,7 +15,7 @@ import (
 )
 
 // forget asks the network, through this node, to forget a peer.
-func (tn *testNode) forget(id pki.ID) core.Forgotten {
+func (tn *testNode) forget(id pki.ID) queries.Forgotten {
 	t := tn.nw.t
 	t.Helper()
 	f, err := tn.parts.Queries.Forget(t.Context(), []pki.ID{id})

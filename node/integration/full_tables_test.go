@@ -10,10 +10,10 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -41,7 +41,7 @@ func (o operatorAt) signRevocations(list ...pki.Revocation) [][]byte {
 }
 
 // rule plans and applies an eviction or a vouch, and returns the plan.
-func (o operatorAt) rule(ctx context.Context, req core.RevocationRequest) (core.RevocationResult, error) {
+func (o operatorAt) rule(ctx context.Context, req members.RevocationRequest) (members.RevocationResult, error) {
 	req.Founder = o.founder != nil
 	plan, err := o.parts.Evictor.ApplyRevocation(ctx, req)
 	if err == nil && req.Founder && !req.DryRun && len(plan.Revocations) > 0 {
@@ -52,11 +52,11 @@ func (o operatorAt) rule(ctx context.Context, req core.RevocationRequest) (core.
 }
 
 // changeRoles plans and applies a change of roles, and returns the plan.
-func (o operatorAt) changeRoles(req access.RoleRequest) (core.RevocationResult, error) {
+func (o operatorAt) changeRoles(req access.RoleRequest) (members.RevocationResult, error) {
 	req.Founder = o.founder != nil
-	plan, err := o.parts.Evictor.SetRoles(context.Background(), core.RolesRequest{RoleRequest: req})
+	plan, err := o.parts.Evictor.SetRoles(context.Background(), members.RolesRequest{RoleRequest: req})
 	if err == nil && req.Founder {
-		_, err = o.parts.Evictor.SetRoles(context.Background(), core.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+		_, err = o.parts.Evictor.SetRoles(context.Background(), members.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
 	}
 	return plan, err
 }
@@ -111,14 +111,14 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				ops.fillTables(smallTable)
 
 				evict := func(tn *testNode) error {
-					_, err := root.rule(nw.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
+					_, err := root.rule(nw.t.Context(), members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
 					return err
 				}
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRevocations(pki.Revocation{Node: app.ID(), Out: true, Version: 1})
-				if _, err := root.parts.Evictor.ApplyRevocation(nw.t.Context(), core.RevocationRequest{Signed: planned}); !errors.Is(err, records.ErrFull) {
+				if _, err := root.parts.Evictor.ApplyRevocation(nw.t.Context(), members.RevocationRequest{Signed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -156,8 +156,8 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), node.NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), node.NominateRequest{Standing: true})
-		_, errs[2] = tn.parts.Evictor.ApplyRevocation(nw.t.Context(), core.RevocationRequest{Signed: operator.signRevocations(record)})
-		_, errs[3] = tn.parts.Evictor.SetRoles(nw.t.Context(), core.RolesRequest{Signed: operator.signGrants(grant)})
+		_, errs[2] = tn.parts.Evictor.ApplyRevocation(nw.t.Context(), members.RevocationRequest{Signed: operator.signRevocations(record)})
+		_, errs[3] = tn.parts.Evictor.SetRoles(nw.t.Context(), members.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -167,7 +168,7 @@ func TestHTTPProxyReachesMembers(t *testing.T) {
 		p.settle()
 		for _, s := range p.own.adminSnapshot().ServiceStats {
 			isProxy := s.Service == "*" && int(s.Calls) == 2*len(hosts)
-			if s.Running > 0 || (s.Side == "client" && !isProxy) {
+			if s.Running > 0 || (s.Side == inflight.Client && !isProxy) {
 				t.Errorf("got the statistics %+v, want %d finished calls of the rule *", s, 2*len(hosts))
 			}
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -98,16 +98,16 @@ func TestRemovalsWarnOfOldMembers(t *testing.T) {
 		old := nw.admittedAttacker("10.9.0.1", root, pki.Server)
 		expectErrorContains(t, old.joinWith(root, old.memberRecord(asOldRelease)), upgradeAdvice)
 
-		namesOld := func(result core.RevocationResult) bool {
+		namesOld := func(result members.RevocationResult) bool {
 			return strings.Contains(strings.Join(result.Warnings, "\n"), "may not enforce the change: old;")
 		}
 		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
-		if !namesOld(testutil.Must(root.parts.Evictor.SetRoles(context.Background(), core.RolesRequest{RoleRequest: change}))) {
+		if !namesOld(testutil.Must(root.parts.Evictor.SetRoles(context.Background(), members.RolesRequest{RoleRequest: change}))) {
 			t.Error("a change of roles does not warn of the old member")
 		}
 
 		warns := func(target pki.ID) bool {
-			req := core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target}}
+			req := members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: target}}
 			return namesOld(testutil.Must(root.parts.Evictor.ApplyRevocation(context.Background(), req)))
 		}
 		if !warns(nodes[1].ID()) {

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -47,7 +48,7 @@ func (tn *testNode) allow(members ...*testNode) {
 }
 
 // serviceStats returns the statistics of the node's only service.
-func (tn *testNode) serviceStats() core.ServiceStats {
+func (tn *testNode) serviceStats() inflight.Stats {
 	tn.nw.t.Helper()
 	p, err := tn.Snapshot(context.Background())
 	if err != nil || len(p.ServiceStats) != 1 {
@@ -80,7 +81,7 @@ func TestRouteAllowsOnlyItsList(t *testing.T) {
 			p.expectCall(p.conn, codes.PermissionDenied)
 		}
 		// The 102 denials are the 100 calls and the two streams.
-		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != before {
+		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors[codes.PermissionDenied] != 102 || len(p.backend.all()) != before {
 			t.Errorf("got stats %+v and %d more backend calls, want 102 denials and no calls", stats, len(p.backend.all())-before)
 		}
 		if events := len(p.far.eventDetails(gossip.KindDenied)); events != core.EventBurst {

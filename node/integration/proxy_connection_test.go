@@ -16,6 +16,8 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
@@ -66,7 +68,7 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		p.expectCode("an error", err, codes.FailedPrecondition)
 		p.expectCode("a stream beside them", stream.ping(), codes.OK)
 		for _, a := range []*testNode{p.own, p.far} {
-			if s := a.serviceStats(); s.Calls != 8 || len(s.Errors) != 3 || s.Running != 1 || s.Timed != 0 {
+			if s := a.serviceStats(); s.Calls != 8 || errorKinds(s) != 3 || s.Running != 1 || slices.Max(s.Latency[:]) != 0 {
 				t.Errorf("%s: got stats %+v, want 8 calls, 3 kinds of error, 1 running and none timed", a.name, s)
 			}
 		}
@@ -161,7 +163,7 @@ func TestConnectionModeDrains(t *testing.T) {
 				if moved := moved.Load(); calls.check(t, "", byID) > 0 || !moved {
 					t.Errorf("want no failed calls and a new connection; the client reconnected: %t", moved)
 				}
-				if stats := own.serviceStats(); len(stats.Errors) > 0 {
+				if stats := own.serviceStats(); errorKinds(stats) > 0 {
 					t.Errorf("got stats %+v, want no errors", stats)
 				}
 				if nodes[inUse].Node == nil {
@@ -189,4 +191,9 @@ func TestConnectionModeWhenTheForwardStops(t *testing.T) {
 			t.Errorf("Close returned %v after %s, want nil after 6 to 7s", err, time.Since(began))
 		}
 	})
+}
+
+// errorKinds returns the number of status codes with which calls have failed.
+func errorKinds(s inflight.Stats) int {
+	return len(lists.Filter(s.Errors[codes.OK+1:], func(calls uint64) bool { return calls > 0 }))
 }

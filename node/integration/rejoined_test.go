@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -152,7 +152,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Evictor.ApplyRevocation(ctx, members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.

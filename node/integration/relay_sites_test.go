@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -82,7 +82,7 @@ func (n *siteNetwork) start(site string, addresses ...string) *testNode {
 }
 
 // join joins tn through a forwarded registration port of the acceptor. It adds no route to the acceptor's gossip port.
-func (n *siteNetwork) join(tn *testNode, site string, acceptor *testNode, mode pki.Mode) core.Joined {
+func (n *siteNetwork) join(tn *testNode, site string, acceptor *testNode, mode pki.Mode) members.Joined {
 	n.t.Helper()
 	const nodePort = "10.200.0.1:30402"
 	n.route(nodePort, acceptor.cfg.Register.Listen, site)
@@ -109,7 +109,7 @@ func (n *siteNetwork) startCluster(size int) []*testNode {
 }
 
 // addVM joins a server in the given site. Its address is reachable from that site and from site "a".
-func (n *siteNetwork) addVM(site, address string) (*testNode, core.Joined) {
+func (n *siteNetwork) addVM(site, address string) (*testNode, members.Joined) {
 	vm := n.start(site, address)
 	n.route(address, vm.cfg.Gossip.Listen, "a")
 	return vm, n.join(vm, site, n.nodes[0], pki.Server)

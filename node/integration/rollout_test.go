@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/health"
@@ -23,7 +23,7 @@ import (
 func (tn *testNode) readyWithBackends() bool {
 	p := testutil.Must(tn.Snapshot(context.Background()))
 	routes := tn.parts.Services.ConfirmBackends(context.Background())
-	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(routes, func(r core.RuleStatus) bool { return r.Error != "" })
+	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(routes, func(r proxy.RouteStatus) bool { return r.Error != "" })
 }
 
 // TestRolloutFailsNoCall replaces a service's only pod twice, as the Deployment in docs/kubernetes.md

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -86,7 +86,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
 
 		// Evict the token.
-		if _, err := f.parts.Evictor.ApplyRevocation(context.Background(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: id.String()}}); err != nil {
+		if _, err := f.parts.Evictor.ApplyRevocation(context.Background(), members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
@@ -169,7 +169,7 @@ func TestTokenIsReplaced(t *testing.T) {
 
 		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RevocationRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(f.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: evict}))
+		testutil.Must(f.parts.Evictor.ApplyRevocation(ctx, members.RevocationRequest{RevocationRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {

@@ -16,12 +16,12 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/instance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -267,7 +267,7 @@ func TestPurgeData(t *testing.T) {
 		}
 		away.start()
 		nw.waitForSamples(time.Minute, []*testNode{f, away}, 10)
-		if origins, err := away.parts.Replicator.Origins(); err != nil || !slices.Equal(origins, []core.DataOrigin{{ID: f.ID(), Count: 10}}) {
+		if origins, err := away.parts.Replicator.Origins(); err != nil || !slices.Equal(origins, []store.Origin{{ID: f.ID(), Count: 10}}) {
 			t.Errorf("DataOrigins = %v, %v; want only the founder, with 10 samples", origins, err)
 		}
 		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/node/store"
@@ -452,10 +452,10 @@ func TestLoadNeedsWitnesses(t *testing.T) {
 	})
 }
 
-func seriesBatch(from, n int) func() (core.LoadBatch, error) {
-	var batch core.LoadBatch
+func seriesBatch(from, n int) func() (replication.LoadBatch, error) {
+	var batch replication.LoadBatch
 	for i := range n {
 		batch.Samples = append(batch.Samples, []float32{float32(from + i)})
 	}
-	return func() (core.LoadBatch, error) { return batch, nil }
+	return func() (replication.LoadBatch, error) { return batch, nil }
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -61,7 +61,7 @@ func TestEvictionCannotOverrideAHigherVouch(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.waitFor(time.Minute, "the member is reinstated", func() bool { return peerStates([]*testNode{parent}, child)[0] == view.Alive })
-		if _, err := parent.parts.Evictor.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: child.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := parent.parts.Evictor.ApplyRevocation(ctx, members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: child.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting again after the founder's vouch: got %v, want ErrNotAbove", err)
 		}
 		stopAll([]*testNode{f, parent, child})

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -108,10 +108,10 @@ func (a *agingNetwork) replace(i int) {
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
 	rule := a.machines[0].parts.Evictor.ApplyRevocation
-	plan, err := rule(a.t.Context(), core.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
+	plan, err := rule(a.t.Context(), members.RevocationRequest{RevocationRequest: gossip.RevocationRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
-		var signed core.RevocationRequest
+		var signed members.RevocationRequest
 		for _, r := range plan.Revocations {
 			signed.Signed = append(signed.Signed, testutil.Must(r.Sign(a.founder, plan.Network)).AppendBinary(nil))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/monitor"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
@@ -90,7 +91,7 @@ func awaitOK(t *testing.T, h http.Handler, path string) {
 func TestBackendsPathIncludesReadiness(t *testing.T) {
 	member, leaving, backendDown := memberSnapshot(), memberSnapshot(), memberSnapshot()
 	leaving.Leaving = true
-	backendDown.Routes = []core.RuleStatus{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
+	backendDown.Routes = []proxy.RouteStatus{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
 	// A source without a snapshot acts like a node that does not respond.
 	for want, snapshot := range map[string]*core.Snapshot{
 		"ok": &member, "the node is shutting down": &leaving, "a route's backend is not ready": &backendDown, "the node is not responding": nil,

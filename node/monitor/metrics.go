@@ -5,8 +5,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/admin"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -181,7 +185,7 @@ func (m metrics) addRelays(p report) {
 // choose, and the node limits its values.
 func (m metrics) addServices(p report) {
 	for _, r := range p.Routes {
-		m.flag(routeUp, r.Health != "unhealthy", r.Service)
+		m.flag(routeUp, r.Health != proxy.Unhealthy, r.Service)
 	}
 	for _, f := range p.Forwards {
 		if f.Checks != nil {
@@ -189,20 +193,37 @@ func (m metrics) addServices(p report) {
 		}
 	}
 	for _, s := range p.ServiceStats {
-		if s.Side == "client" {
-			m.add(forwardDenied, prometheus.CounterValue, float64(s.Refused), s.Service)
-		}
-		m.add(serviceCalls, prometheus.CounterValue, float64(s.Calls), s.Service, s.Side)
-		m.add(serviceDenied, prometheus.CounterValue, float64(s.Denied), s.Service, s.Side)
-		m.gauge(serviceRunning, float64(s.Running), s.Service, s.Side)
-		for code, n := range s.Errors {
-			m.add(serviceErrors, prometheus.CounterValue, float64(n), s.Service, s.Side, code)
-		}
-		for _, c := range s.Methods {
-			m.add(methodCalls, prometheus.CounterValue, float64(c.Calls), s.Service, s.Side, c.Method, c.Code)
-		}
-		m.to <- prometheus.MustNewConstHistogram(serviceLatency, s.Timed, s.LatencySum.Seconds(), s.Latency, s.Service, s.Side)
+		m.addStats(s)
 	}
+}
+
+func (m metrics) addStats(s inflight.Stats) {
+	side := s.Side.String()
+	if s.Side == inflight.Client {
+		m.add(forwardDenied, prometheus.CounterValue, float64(s.Refused), s.Service)
+	}
+	m.add(serviceCalls, prometheus.CounterValue, float64(s.Calls), s.Service, side)
+	m.add(serviceDenied, prometheus.CounterValue, float64(s.Denied), s.Service, side)
+	m.gauge(serviceRunning, float64(s.Running), s.Service, side)
+
+	for code := codes.Canceled; code <= codes.Unauthenticated; code++ { // every code except OK
+		if n := s.Errors[code]; n > 0 {
+			m.add(serviceErrors, prometheus.CounterValue, float64(n), s.Service, side, code.String())
+		}
+	}
+	for _, c := range *s.Methods {
+		m.add(methodCalls, prometheus.CounterValue, float64(c.Calls), s.Service, side, c.Method, c.Code.String())
+	}
+
+	var timed uint64
+	buckets := map[float64]uint64{} // cumulative, by upper bound
+	for i, n := range s.Latency {
+		timed += n
+		if i < len(inflight.Buckets) {
+			buckets[inflight.Buckets[i]] = timed
+		}
+	}
+	m.to <- prometheus.MustNewConstHistogram(serviceLatency, timed, s.LatencySum.Seconds(), buckets, s.Service, side)
 }
 
 // addCounters converts the counters of events, calls and bytes to metrics. It skips the other counters,

@@ -30,6 +30,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admin"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/instance"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -183,7 +184,7 @@ func (cache *reportCache) get() (report, error) {
 // ready returns why the node is not ready, or nil.
 func (cache *reportCache) ready() error {
 	r, err := cache.get()
-	if cache.backends && slices.ContainsFunc(r.Routes, func(route core.RuleStatus) bool { return route.Error != "" }) {
+	if cache.backends && slices.ContainsFunc(r.Routes, func(route proxy.RouteStatus) bool { return route.Error != "" }) {
 		return cmp.Or(r.unready, errBackend)
 	}
 	return cmp.Or(err, r.unready)

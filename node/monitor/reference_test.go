@@ -12,8 +12,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/monitor"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -45,17 +49,20 @@ See [Monitoring](../monitoring.md) for alert rules and health checks, and [Event
 
 // withServices adds an unhealthy route, a failing forward and their statistics to a snapshot.
 func withServices(p core.Snapshot) core.Snapshot {
-	p.Routes = []core.RuleStatus{{Rule: config.Rule{Service: "a.B"}, Health: "unhealthy"}}
-	p.ServiceStats = []core.ServiceStats{{
-		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
-		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
-		Methods: []core.MethodCalls{
-			{Method: "/a.B/Get", Code: "OK", Calls: 3},
-			{Method: "/a.B/x\"} 1\ng2g_ready 0", Code: "OK", Calls: 1},
-			{Method: "other", Code: "PermissionDenied", Calls: 2},
+	p.Routes = []proxy.RouteStatus{{Rule: config.Rule{Service: "a.B"}, Health: "unhealthy"}}
+	served := inflight.Stats{
+		Service: "a.B", Side: inflight.Server, Calls: 7, Running: 1, Denied: 2, LatencySum: 2 * time.Second,
+		Methods: &[]inflight.MethodCount{
+			{Method: "/a.B/Get", Code: codes.OK, Calls: 3},
+			{Method: "/a.B/x\"} 1\ng2g_ready 0", Code: codes.OK, Calls: 1},
+			{Method: "other", Code: codes.PermissionDenied, Calls: 2},
 		},
-	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
-	p.Forwards = []core.RuleStatus{
+	}
+	served.Errors[codes.PermissionDenied] = 2
+	served.Latency[0] = 3
+	served.Latency[len(inflight.Buckets)] = 1 // slower than every bucket
+	p.ServiceStats = []inflight.Stats{served, {Service: "a.C", Side: inflight.Client, Calls: 3, Refused: 3, Methods: new([]inflight.MethodCount)}}
+	p.Forwards = []proxy.ForwardStatus{
 		{Rule: config.Rule{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
 	}
 	return p

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/base"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -83,7 +83,7 @@ func (s *service) receiveSamples(stream loadStream, opt store.LoadOptions) error
 	}
 	opt.Replace = first.GetReplace()
 
-	loaded, err := s.node.Replicator.Load(stream.Context(), opt, func() (batch core.LoadBatch, err error) {
+	loaded, err := s.node.Replicator.Load(stream.Context(), opt, func() (batch replication.LoadBatch, err error) {
 		// The first message has been received already, and is also the first batch.
 		pb := first
 		first = nil
@@ -92,7 +92,7 @@ func (s *service) receiveSamples(stream loadStream, opt store.LoadOptions) error
 				return batch, loadStreamError(err)
 			}
 		}
-		return core.LoadBatch{
+		return replication.LoadBatch{
 			Samples: lists.Map(pb.GetSamples(), (*adminpb.Sample).GetValues), Columns: pb.GetColumns(), More: !pb.GetCommit(),
 		}, nil
 	})
@@ -179,7 +179,7 @@ func hashText(hash uint64) string {
 	return fmt.Sprintf("%016x", hash)
 }
 
-func statOf(stat core.DataStat) *adminpb.DataStatResponse {
+func statOf(stat store.Stat) *adminpb.DataStatResponse {
 	return &adminpb.DataStatResponse{Count: count(stat.Count), Dimension: count(stat.Dimension), Bytes: stat.Bytes, Received: count(stat.Received)}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -53,7 +54,7 @@ func (s *service) Preview(ctx context.Context, pb *adminpb.PreviewRequest) (*adm
 
 // evictRequest validates and converts an Evict request, which may be nil. A request with signed records
 // is not validated further, because the records say what to do.
-func evictRequest(pb *adminpb.EvictRequest) (req core.RevocationRequest, err error) {
+func evictRequest(pb *adminpb.EvictRequest) (req members.RevocationRequest, err error) {
 	req.RevocationRequest = gossip.RevocationRequest{
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
 		Reinstate: pb.GetReinstate(), DropAbsent: pb.GetDropAbsent(), Force: pb.GetForce(),
@@ -83,7 +84,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req core.RevocationRequest, err err
 }
 
 // vouchRequest is like evictRequest for a Vouch request.
-func vouchRequest(pb *adminpb.VouchRequest) (req core.RevocationRequest, err error) {
+func vouchRequest(pb *adminpb.VouchRequest) (req members.RevocationRequest, err error) {
 	req.Vouch = true
 	req.Founder = pb.GetFounder()
 	req.Signed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
@@ -110,7 +111,7 @@ func signedRecords(target []byte, more [][]byte) [][]byte {
 
 // applyRevocation passes a request to the node and converts the result. If the founder key is to sign, the response
 // includes the payloads of the revocation records, for the client to sign.
-func (s *service) applyRevocation(ctx context.Context, req core.RevocationRequest) (*adminpb.EvictResponse, error) {
+func (s *service) applyRevocation(ctx context.Context, req members.RevocationRequest) (*adminpb.EvictResponse, error) {
 	result, err := s.node.Evictor.ApplyRevocation(ctx, req)
 	if err != nil {
 		return nil, err
@@ -128,7 +129,7 @@ func (s *service) applyRevocation(ctx context.Context, req core.RevocationReques
 
 // withPlan adds to out the fields that evictions and changes of roles share, and as many of the affected
 // members as fit in a message. If toSign is true, it also adds the grant payloads for the founder key to sign.
-func withPlan(out *adminpb.EvictResponse, r core.RevocationResult, toSign bool) *adminpb.EvictResponse {
+func withPlan(out *adminpb.EvictResponse, r members.RevocationResult, toSign bool) *adminpb.EvictResponse {
 	out.Name = r.Name
 	out.Network = r.Network.String()
 	out.MemberCount = count(len(r.Members))

@@ -5,15 +5,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // Forget asks every server-mode member to stop listing dead or left peers.
 func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*adminpb.ForgetResponse, error) {
-	if n := len(pb.GetPeers()); n == 0 || n > core.MaxForget {
-		return nil, invalidf("forget: got %d peers, expected 1 to %d", n, core.MaxForget)
+	if n := len(pb.GetPeers()); n == 0 || n > queries.MaxForget {
+		return nil, invalidf("forget: got %d peers, expected 1 to %d", n, queries.MaxForget)
 	}
 
 	var peers []pki.ID

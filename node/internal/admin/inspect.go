@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/base"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -50,7 +50,7 @@ func (s *service) inspect(ctx context.Context, pb *adminpb.InspectRequest, strea
 }
 
 // ReadOnly returns the part of a node's admin API that other members may call. They see the snapshot of node.Inspection.
-func ReadOnly(node Config) core.Answerer {
+func ReadOnly(node Config) queries.Answerer {
 	node.Snapshot = node.Inspection.Snapshot
 	methods := readOnlyMethods(&service{node: node})
 	return func(ctx context.Context, method string, request []byte, send func([]byte) error) error {

@@ -34,7 +34,7 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	}
 }
 
-// remoteItems implements [core.Items] by forwarding each call to an application over a stream.
+// remoteItems implements [replication.Items] by forwarding each call to an application over a stream.
 type remoteItems struct {
 	stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adminpb.ItemsTask]
 
@@ -104,25 +104,25 @@ func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminp
 	}
 }
 
-// Have implements [core.Items].
+// Have implements [replication.Items].
 func (p *remoteItems) Have(ctx context.Context, from pki.ID) ([]byte, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "have", Peer: from.String()})
 	return answer.GetHave(), err
 }
 
-// Offer implements [core.Items].
+// Offer implements [replication.Items].
 func (p *remoteItems) Offer(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "offer", Peer: to.String(), Have: have, Room: count(capacity)})
 	return answer.GetItems(), err
 }
 
-// Accept implements [core.Items].
+// Accept implements [replication.Items].
 func (p *remoteItems) Accept(ctx context.Context, from pki.ID, items [][]byte) (int, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "accept", Peer: from.String(), Items: items})
 	return int(answer.GetFresh()), err
 }
 
-// Accepted implements [core.Items]. It does not wait for an answer.
+// Accepted implements [replication.Items]. It does not wait for an answer.
 func (p *remoteItems) Accepted(to pki.ID, items [][]byte) {
 	_ = p.send(&adminpb.ItemsTask{Call: "accepted", Peer: to.String(), Items: items}, nil) // fails only if the application disconnected
 }

@@ -7,8 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -16,36 +20,44 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-func rulesOf(rules []core.RuleStatus) (out []*adminpb.ProxyRule) {
-	for _, r := range rules {
-		_, everyone := r.Allow.IDs()
-		rule := &adminpb.ProxyRule{
-			Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: cmp.Or(r.Bound, r.Address),
-			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
-			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
-			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
-			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
-			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress, Reason: string(r.Reason),
-			HoldMs: millis(r.Hold), NoHealthCheck: r.NoHealthCheck,
-		}
-		if everyone {
-			rule.Allow = []string{config.AnyMember}
-		}
-		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) { // Checks may be nil
-			rule.Checks = append(rule.Checks, checkOf(c))
-		}
-		out = append(out, rule)
+// ruleOf converts the settings of a route or forward.
+func ruleOf(r config.Rule) *adminpb.ProxyRule {
+	rule := &adminpb.ProxyRule{
+		Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: r.Address, Allow: r.Allow.Entries(),
+		ProxyProtocol: r.ProxyProtocol, Pick: r.Pick, Wait: r.Wait, Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode,
+		Balance: r.Balance, Local: r.Local, Drain: r.Drain, MemberAddress: r.MemberAddress, HoldMs: millis(r.Hold),
+		NoHealthCheck: r.NoHealthCheck,
 	}
-	return out
+	if _, everyone := r.Allow.IDs(); everyone {
+		rule.Allow = []string{config.AnyMember}
+	}
+	return rule
 }
 
-// forwardsOf is like rulesOf for forwards, some of whose protocols include the local route without a setting.
-func forwardsOf(rules []core.RuleStatus) []*adminpb.ProxyRule {
-	forwards := rulesOf(rules)
-	for i, f := range forwards {
-		f.Local = upstream.IncludesSelf(rules[i].Rule)
+func routeOf(r proxy.RouteStatus) *adminpb.ProxyRule {
+	route := ruleOf(r.Rule)
+	route.Running = count(r.Running)
+	route.MostlyErrors = r.MostlyErrors
+	route.Health = string(r.Health)
+	route.Error = utf8Of(r.Error)
+	route.Reason = string(r.Reason)
+	route.Denied = strings.Fields(r.Denied)
+	return route
+}
+
+func forwardOf(f proxy.ForwardStatus) *adminpb.ProxyRule {
+	forward := ruleOf(f.Rule)
+	forward.Address = cmp.Or(f.Bound, f.Address)
+	forward.Local = upstream.IncludesSelf(f.Rule) // some protocols include the local route without a setting
+	forward.Running = count(f.Running)
+	forward.MostlyErrors = f.MostlyErrors
+	forward.Providers = count(f.Providers)
+	forward.InUse = strings.Fields(f.InUse)
+	forward.Fallback = f.Fallback
+	if f.Checks != nil {
+		forward.Checks = lists.Map(*f.Checks, checkOf)
 	}
-	return forwards
+	return forward
 }
 
 // parseRuleSelector is like pki.ParseSelector, but also accepts upstream.AnyService as the name.
@@ -64,7 +76,7 @@ func (s *service) requireForward(ctx context.Context, service string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(p.Forwards, func(r core.RuleStatus) bool { return r.Service == service || r.Name() == service }) {
+	if !slices.ContainsFunc(p.Forwards, func(r proxy.ForwardStatus) bool { return r.Service == service || r.Name() == service }) {
 		return invalidf("check service: this node has no forward for %.80q", service)
 	}
 	return nil
@@ -104,8 +116,8 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	snapshot.Self.Routes = rulesOf(routes)
-	snapshot.Self.Forwards = forwardsOf(forwards)
+	snapshot.Self.Routes = lists.Map(routes, routeOf)
+	snapshot.Self.Forwards = lists.Map(forwards, forwardOf)
 	snapshot.Self.Balancers = balancersOf(s.node.Services.EachBalancer, time.Now(), selector.String())
 	return fit(snapshot), nil
 }
@@ -124,19 +136,16 @@ func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 	return out
 }
 
-func statsOf(stats []core.ServiceStats) (out []*adminpb.ServiceStats) {
-	for _, s := range stats {
-		pb := &adminpb.ServiceStats{
-			Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
-			MostlyErrors: s.MostlyErrors, BalancedTunnels: count(s.BalancedTunnels),
-		}
-		for _, n := range s.Errors {
-			pb.Errors += n
-		}
-		for _, m := range s.Methods {
-			pb.Methods = append(pb.Methods, &adminpb.MethodCalls{Method: m.Method, Code: m.Code, Calls: m.Calls})
-		}
-		out = append(out, pb)
+func statsOf(s inflight.Stats) *adminpb.ServiceStats {
+	pb := &adminpb.ServiceStats{
+		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
+		MostlyErrors: s.MostlyErrors, BalancedTunnels: count(s.BalancedTunnels),
 	}
-	return out
+	for _, n := range s.Errors[codes.OK+1:] {
+		pb.Errors += n
+	}
+	for _, m := range *s.Methods {
+		pb.Methods = append(pb.Methods, &adminpb.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
+	}
+	return pb
 }

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/view"
 )
 
@@ -17,11 +17,11 @@ func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
 		reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[config.AllowList](): config.Allow("role:x"),
 		reflect.TypeFor[time.Duration](): time.Hour,
 	}
-	empty := rulesOf([]core.RuleStatus{{}})[0]
+	empty := ruleOf(config.Rule{})
 	for field := range reflect.TypeFor[config.Rule]().Fields() {
-		var rule core.RuleStatus
-		reflect.ValueOf(&rule.Rule).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[field.Type]))
-		if proto.Equal(rulesOf([]core.RuleStatus{rule})[0], empty) {
+		var rule config.Rule
+		reflect.ValueOf(&rule).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[field.Type]))
+		if proto.Equal(ruleOf(rule), empty) {
 			t.Errorf("%s has no effect on the rule that the API reports", field.Name)
 		}
 	}
@@ -31,7 +31,7 @@ func TestAPIReportsApplicationsAndProxies(t *testing.T) {
 	if got := offersOf([]view.Offer{{Name: "etcd", Flags: view.OfferTCP | view.OfferApplication}})[0]; got.GetProtocol() != config.ProtocolGRPCApp {
 		t.Errorf("got the offer %v, want the protocol grpc-app", got)
 	}
-	if got := forwardsOf([]core.RuleStatus{{Rule: config.Rule{Service: "*", Protocol: config.ProtocolHTTPProxy}}})[0]; !got.GetLocal() {
+	if got := forwardOf(proxy.ForwardStatus{Rule: config.Rule{Service: "*", Protocol: config.ProtocolHTTPProxy}}); !got.GetLocal() {
 		t.Errorf("got the forward %v, want one that includes the local route", got)
 	}
 }

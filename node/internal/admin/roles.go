@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -25,7 +25,7 @@ func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*a
 }
 
 // rolesRequest validates and converts a SetRoles request. If it has signed grants, its other fields are ignored.
-func rolesRequest(pb *adminpb.SetRolesRequest) (req core.RolesRequest, err error) {
+func rolesRequest(pb *adminpb.SetRolesRequest) (req members.RolesRequest, err error) {
 	req.Signed = pb.GetSignedGrants()
 	if len(req.Signed) > 0 {
 		return req, nil

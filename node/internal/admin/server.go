@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/grpcx"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -138,7 +139,7 @@ func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.J
 	return joinResponse(s.node.Enroller.Join(ctx, token, pb.GetAt()))
 }
 
-func joinResponse(j core.Joined, err error) (*adminpb.JoinResponse, error) {
+func joinResponse(j members.Joined, err error) (*adminpb.JoinResponse, error) {
 	if err != nil {
 		return nil, withPortAdvice(err)
 	}

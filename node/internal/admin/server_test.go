@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/members"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
@@ -59,7 +60,7 @@ func TestTokensWithoutNetwork(t *testing.T) {
 // joinResponse converts every field, and replaces invalid UTF-8.
 func TestJoinResponse(t *testing.T) {
 	w := newWorld(t)
-	got, err := joinResponse(core.Joined{
+	got, err := joinResponse(members.Joined{
 		Network: w.genesis.Network(), Acceptor: w.bob.ID(), Nominator: w.ada.ID(), Mode: pki.Client, Depth: 2,
 		Warning: "dial back: \xff", Observed: "10.0.0.9",
 	}, nil)

@@ -123,9 +123,9 @@ func selfOf(p core.Snapshot) *adminpb.Self {
 		DataReplicated: p.DataReplicated, MemberAddress: sockets.MemberAddress(p.ID).String(),
 	}
 	self.HasRules = true
-	self.Routes = rulesOf(p.Routes)
-	self.Forwards = forwardsOf(p.Forwards)
-	self.ServiceStats = statsOf(p.ServiceStats)
+	self.Routes = lists.Map(p.Routes, routeOf)
+	self.Forwards = lists.Map(p.Forwards, forwardOf)
+	self.ServiceStats = lists.Map(p.ServiceStats, statsOf)
 	self.WaitingSessions = waitingOf(p.Now, p.Waiting)
 
 	g := p.Gossip

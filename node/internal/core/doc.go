@@ -6,7 +6,7 @@
 //     as snapshots, so that handshakes and calls never wait for the loop, and closes connections that lose their trust.
 //   - The [EventLog] records events, and limits the rate of the kinds that others can cause.
 //   - A [Life] tracks how far the node has come, so that subsystems can wait for a stage or stop with the node.
-//   - The errors, requests and results that subsystems exchange with their callers.
+//   - The [Snapshot] that the subsystems fill in, and the errors that they return.
 //
 // It must not decide who is a member, or know about a feature beyond what must wait for the disk.
 package core

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/g2g-net/g2g/node/internal/base"
-	"github.com/g2g-net/g2g/node/internal/core"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -77,7 +77,7 @@ func (o Options) collect(caught *base.Recoverer) (c *transport.Collector, err er
 
 // items recovers from panics in a program's Items.
 type items struct {
-	core.Items
+	replication.Items
 	caught *base.Recoverer
 }
 

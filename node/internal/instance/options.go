@@ -16,10 +16,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/admin"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/network"
 	"github.com/g2g-net/g2g/node/internal/outbound"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/restart"
 	"github.com/g2g-net/g2g/node/internal/sockets"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -41,7 +41,7 @@ type Options struct {
 	StreamInterceptors []grpc.StreamServerInterceptor
 	StatsHandler       stats.Handler
 	Patient            bool
-	Items              core.Items
+	Items              replication.Items
 	NoAdmin            bool
 	Version            string
 	Reloader           admin.Reloader

@@ -69,21 +69,21 @@ func Start(ctx context.Context, dir string, cfg config.Config, opt Options) (*In
 }
 
 // Found creates a network, and writes the files of its first node to dir. It issues a token for each of tokenModes.
-func Found(dir string, cfg config.Config, name string, tokenModes []pki.Mode) (core.Founded, error) {
+func Found(dir string, cfg config.Config, name string, tokenModes []pki.Mode) (members.Founded, error) {
 	if err := cfg.Validate(); err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return members.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	if err := store.Create(dir); err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return members.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	d, err := store.Open(dir)
 	if err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return members.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 
 	founded, err := members.Found(d, cfg, name, network.PlannedAddresses(cfg), tokenModes)
 	if err := errors.Join(err, d.Close()); err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return members.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return founded, nil
 }

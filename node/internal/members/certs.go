@@ -116,12 +116,19 @@ func (r *Rotator) Issue(now time.Time, genesis pki.Genesis, chain pki.Chain, epo
 	return nil
 }
 
+// Rotated is the result of a certificate rotation.
+type Rotated struct {
+	Certificate pki.CertificateClaims // the new certificate
+	MinEpoch    uint64                // lowest epoch that peers still accept; set only when revoking
+	Redialled   int                   // peers reconnected with the new certificate before revoking
+}
+
 // Rotate replaces the certificate now. If revoke is true, it then reconnects to the node's peers and
 // revokes all earlier certificates.
-func (r *Rotator) Rotate(ctx context.Context, revoke bool) (core.Rotated, error) {
+func (r *Rotator) Rotate(ctx context.Context, revoke bool) (Rotated, error) {
 	m, err := r.Self.Require()
 	if err != nil {
-		return core.Rotated{}, fmt.Errorf("rotate: %w", err)
+		return Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 
 	err = core.Try(ctx, r.Loop.Do, r.NextEpoch)
@@ -129,10 +136,10 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (core.Rotated, error)
 		err = r.Loop.Flush(ctx, r.Self.DoWithOrder)
 	}
 	if err != nil {
-		return core.Rotated{}, fmt.Errorf("rotate: %w", err)
+		return Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 
-	out := core.Rotated{Certificate: r.Self.Certificate().Claims}
+	out := Rotated{Certificate: r.Self.Certificate().Claims}
 	if !revoke {
 		return out, nil
 	}
@@ -145,7 +152,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (core.Rotated, error)
 		return err
 	})
 	if err != nil {
-		return core.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", err)
+		return Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", err)
 	}
 	return out, nil
 }

@@ -17,9 +17,20 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Founded describes a newly created network and its first node.
+type Founded struct {
+	ID          string
+	Network     string
+	Name        string
+	Files       []string
+	ServerToken string // empty if the registration address is unknown until the node runs
+	ClientToken string
+	TokenLife   time.Duration
+}
+
 // Found creates a network in an open data directory. Unless addresses is empty, it issues a token for each of tokenModes.
-func Found(d *store.Dir, cfg config.Config, network string, addresses []string, tokenModes []pki.Mode) (core.Founded, error) {
-	out := core.Founded{Name: cfg.Name, TokenLife: TokenLife}
+func Found(d *store.Dir, cfg config.Config, network string, addresses []string, tokenModes []pki.Mode) (Founded, error) {
+	out := Founded{Name: cfg.Name, TokenLife: TokenLife}
 	err := d.Init(crand.Reader, config.Template(cfg), func(identity, founder *pki.Identity) (store.Founding, error) {
 		return founding(&out, cmp.Or(network, cfg.Name), addresses, tokenModes, identity, founder)
 	})
@@ -27,7 +38,7 @@ func Found(d *store.Dir, cfg config.Config, network string, addresses []string, 
 		err = core.ErrHasNetwork
 	}
 	if err != nil {
-		return core.Founded{}, err
+		return Founded{}, err
 	}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
 		out.Files = append(out.Files, filepath.Join(d.Path(), name))
@@ -36,17 +47,17 @@ func Found(d *store.Dir, cfg config.Config, network string, addresses []string, 
 }
 
 // Found creates a network on a running node that has none, and issues a token for each of tokenModes.
-func (e *Enroller) Found(ctx context.Context, network string, tokenModes []pki.Mode) (core.Founded, error) {
+func (e *Enroller) Found(ctx context.Context, network string, tokenModes []pki.Mode) (Founded, error) {
 	if err := e.beginJoin(ctx); err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	defer e.endJoin()
 	if e.Self.Member() != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", core.ErrHasNetwork)
+		return Founded{}, fmt.Errorf("create network: %w", core.ErrHasNetwork)
 	}
 	p, err := e.Listen(pki.Server)
 	if err != nil {
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	out, err := Found(e.Dir, *e.Settings(), network, e.Dialer.RegisterAddresses(p), tokenModes)
 	if err == nil {
@@ -54,7 +65,7 @@ func (e *Enroller) Found(ctx context.Context, network string, tokenModes []pki.M
 	}
 	if err != nil {
 		p.Close()
-		return core.Founded{}, fmt.Errorf("create network: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return out, nil
 }
@@ -70,7 +81,7 @@ func (e *Enroller) enterFounded(ctx context.Context, p core.Listeners) error {
 
 // founding signs the genesis record, the first admission and the first tokens, and fills in out.
 func founding(
-	out *core.Founded, network string, addresses []string, tokenModes []pki.Mode, identity, founder *pki.Identity,
+	out *Founded, network string, addresses []string, tokenModes []pki.Mode, identity, founder *pki.Identity,
 ) (store.Founding, error) {
 	now := time.Now()
 	genesis, err := pki.Found(crand.Reader, founder, network, now)

@@ -37,8 +37,20 @@ const (
 // errNotSaved means that the node was admitted, but could not save its membership.
 var errNotSaved = errors.New("save membership")
 
+// Joined is the result of a successful join.
+type Joined struct {
+	Network   pki.NetworkID // the network that the node joined
+	Acceptor  pki.ID        // the member that handled the registration
+	Nominator pki.ID        // the issuer of the token
+	Mode      pki.Mode      // the mode that the token granted
+	Depth     int           // length of this node's admission chain
+	Warning   string        // why the acceptor could not connect back; empty on success
+	Observed  string        // this node's address as seen by the acceptor
+	Advice    string        // what else may keep this node from connecting; usually empty
+}
+
 // Join joins the token's network through the address at, or else through the token's addresses.
-func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (core.Joined, error) {
+func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (Joined, error) {
 	return e.join(ctx, credential{Token: token}, at)
 }
 
@@ -56,7 +68,7 @@ type signer = func(pki.Genesis, pki.Key, time.Time) (pki.Chain, error)
 // server has proved its membership. A former member is refused, because its old chain would stay valid too.
 func (e *Enroller) JoinRoot(
 	ctx context.Context, at string, signed []byte,
-) (joined core.Joined, serverGenesis pki.Genesis, err error) {
+) (joined Joined, serverGenesis pki.Genesis, err error) {
 	if err := e.Dir.CheckNewIdentity(); err != nil {
 		return joined, serverGenesis, fmt.Errorf("join: %w", err)
 	}
@@ -81,30 +93,30 @@ func (e *Enroller) JoinRoot(
 
 // join implements Join and JoinRoot. It binds the node's ports, registers at the address at or else at the
 // token's addresses, and saves those addresses.
-func (e *Enroller) join(ctx context.Context, token credential, at string) (core.Joined, error) {
+func (e *Enroller) join(ctx context.Context, token credential, at string) (Joined, error) {
 	if err := e.beginJoin(ctx); err != nil {
-		return core.Joined{}, fmt.Errorf("join: %w", err)
+		return Joined{}, fmt.Errorf("join: %w", err)
 	}
 	defer e.endJoin()
 
 	switch _, err := e.Self.Require(); {
 	case err == nil:
-		return core.Joined{}, fmt.Errorf("join: %w", core.ErrHasNetwork)
+		return Joined{}, fmt.Errorf("join: %w", core.ErrHasNetwork)
 	case errors.Is(err, core.ErrStopped):
-		return core.Joined{}, fmt.Errorf("join: %w", err)
+		return Joined{}, fmt.Errorf("join: %w", err)
 	case !e.Life.Begun():
-		return core.Joined{}, fmt.Errorf("join: %w: the node is not running yet", core.ErrInvalid)
+		return Joined{}, fmt.Errorf("join: %w: the node is not running yet", core.ErrInvalid)
 	}
 
 	addresses := token.Addresses
 	if at != "" {
 		if err := pki.CheckAddress(at); err != nil {
-			return core.Joined{}, fmt.Errorf("join: %w: %w", core.ErrInvalid, err)
+			return Joined{}, fmt.Errorf("join: %w: %w", core.ErrInvalid, err)
 		}
 		addresses = []string{at}
 	}
 	if len(addresses) == 0 {
-		return core.Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
+		return Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
 			core.ErrInvalid)
 	}
 
@@ -115,7 +127,7 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (core.
 
 	listeners, err := e.Listen(token.Mode)
 	if err != nil {
-		return core.Joined{}, fmt.Errorf("join: %w", err)
+		return Joined{}, fmt.Errorf("join: %w", err)
 	}
 
 	joined, err := e.joinAt(ctx, token, addresses, listeners)
@@ -207,7 +219,7 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 // repeats a first attempt that has timed out.
 func (e *Enroller) joinAt(
 	ctx context.Context, token credential, addresses []string, listeners core.Listeners,
-) (core.Joined, error) {
+) (Joined, error) {
 	defer e.joinRetry.Store(nil)
 	for first := true; ; first = false {
 		joined, err := e.joinOnce(ctx, token, addresses, listeners)
@@ -247,7 +259,7 @@ func (e *Enroller) JoinRetry() error {
 // joinOnce tries each address in turn, until one answers.
 func (e *Enroller) joinOnce(
 	ctx context.Context, token credential, addresses []string, listeners core.Listeners,
-) (core.Joined, error) {
+) (Joined, error) {
 	var errs []error
 	for _, address := range addresses {
 		out, err := e.register(ctx, token, address, listeners)
@@ -260,14 +272,14 @@ func (e *Enroller) joinOnce(
 		}
 
 		if errors.Is(err, errNotSaved) {
-			return core.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
+			return Joined{}, fmt.Errorf("join: %w", err) // another address would not help
 		}
 		errs = append(errs, fmt.Errorf("at %s: %w", address, err))
 		if errors.Is(err, transport.ErrRefused) {
-			return core.Joined{}, fmt.Errorf("join: %w", core.Also(errs[len(errs)-1], core.ErrRefused))
+			return Joined{}, fmt.Errorf("join: %w", core.Also(errs[len(errs)-1], core.ErrRefused))
 		}
 		if e.Self.Member() != nil { // the attempt failed after the membership had started
-			return core.Joined{}, fmt.Errorf("join: %w: %w", core.ErrRefused, errs[len(errs)-1])
+			return Joined{}, fmt.Errorf("join: %w: %w", core.ErrRefused, errs[len(errs)-1])
 		}
 	}
 
@@ -276,13 +288,13 @@ func (e *Enroller) joinOnce(
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
 			err = fmt.Errorf("%w (the proxy in the environment applies only if %w is env)", err, reason.Proxy)
 		}
-		return core.Joined{}, fmt.Errorf("join: %w", core.Also(err, core.ErrUnreachable))
+		return Joined{}, fmt.Errorf("join: %w", core.Also(err, core.ErrUnreachable))
 	}
-	return core.Joined{}, fmt.Errorf("join: %w: %w", core.ErrRefused, err)
+	return Joined{}, fmt.Errorf("join: %w: %w", core.ErrRefused, err)
 }
 
-func joinedBy(out transport.Outcome) core.Joined {
-	return core.Joined{
+func joinedBy(out transport.Outcome) Joined {
+	return Joined{
 		Network: out.Genesis.Network(), Acceptor: out.Acceptor.ID, Nominator: out.Chain.Nominator(),
 		Mode: out.Chain.Mode(), Depth: out.Chain.Depth(), Warning: out.Warning, Observed: out.Observed,
 	}

@@ -54,9 +54,25 @@ func NewEvictor(cfg EvictorConfig) *Evictor {
 	return &Evictor{EvictorConfig: cfg, wake: make(chan struct{}, 1), lookups: rate.NewLimiter(rate.Every(listedSpacing), listedBurst)}
 }
 
+// A RevocationRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.
+type RevocationRequest struct {
+	gossip.RevocationRequest
+	DryRun bool     // return the plan without carrying it out
+	Signed [][]byte // records that the founder key has signed, to be applied as they are
+
+	SignedGrants [][]byte // the same for the grants of the plan
+}
+
+// RevocationResult is the result of a [RevocationRequest]. If the founder key is to sign, the plan has not been
+// carried out.
+type RevocationResult struct {
+	access.Plan
+	Network pki.NetworkID
+}
+
 // RuleAndLog is like Rule for a caller that has no way to receive warnings. It logs them.
-func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RevocationRequest) (core.RevocationResult, error) {
-	out, err := e.ApplyRevocation(ctx, core.RevocationRequest{RevocationRequest: req})
+func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RevocationRequest) (RevocationResult, error) {
+	out, err := e.ApplyRevocation(ctx, RevocationRequest{RevocationRequest: req})
 	if errors.Is(err, gossip.ErrNotAbove) {
 		return out, core.Also(err, core.ErrRefused)
 	}
@@ -69,7 +85,7 @@ func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RevocationRequest) 
 // ApplyRevocation plans an eviction or reinstatement and, unless req is a dry run, carries it out. The
 // revocation records are on disk before any peer hears of them. An eviction that no other server confirms
 // stays in force, but ApplyRevocation returns ErrUnreachable.
-func (e *Evictor) ApplyRevocation(ctx context.Context, req core.RevocationRequest) (out core.RevocationResult, err error) {
+func (e *Evictor) ApplyRevocation(ctx context.Context, req RevocationRequest) (out RevocationResult, err error) {
 	if err := text.CheckPortable(req.Reason); err != nil {
 		return out, core.Also(fmt.Errorf("change membership: reason %w", err), core.ErrInvalid)
 	}
@@ -141,7 +157,7 @@ func (e *Evictor) ApplyRevocation(ctx context.Context, req core.RevocationReques
 }
 
 // runOnLoop runs a request's rule on the event loop. Unless the request changes nothing, it waits until the changes are on disk.
-func (e *Evictor) runOnLoop(ctx context.Context, req core.RevocationRequest, rule func(time.Time, *gossip.Machine) error) error {
+func (e *Evictor) runOnLoop(ctx context.Context, req RevocationRequest, rule func(time.Time, *gossip.Machine) error) error {
 	if req.DryRun && len(req.Signed) == 0 {
 		return core.Try(ctx, e.Self.DoWithOrder, rule)
 	}
@@ -151,7 +167,7 @@ func (e *Evictor) runOnLoop(ctx context.Context, req core.RevocationRequest, rul
 // carryOut records the admissions behind a plan, so that it can be undone while their members are
 // absent. Unless the founder key is to sign, it then signs and applies the plan.
 func (e *Evictor) carryOut(
-	now time.Time, machine *gossip.Machine, req core.RevocationRequest, plan access.Plan, affected []records.Admission,
+	now time.Time, machine *gossip.Machine, req RevocationRequest, plan access.Plan, affected []records.Admission,
 ) error {
 	machine.RecordAdmissions(now, affected[:min(len(affected), records.MaxAdmissions/4)])
 	if req.Founder {
@@ -182,7 +198,7 @@ func (e *Evictor) carryOut(
 
 // applySigned applies the revocation records that the founder key has signed, and then lateGrants. It refuses an
 // eviction that would give someone access, which can happen if the client signed only some of the planned records.
-func (e *Evictor) applySigned(now time.Time, machine *gossip.Machine, req core.RevocationRequest, lateGrants []pki.Envelope) (removal, error) {
+func (e *Evictor) applySigned(now time.Time, machine *gossip.Machine, req RevocationRequest, lateGrants []pki.Envelope) (removal, error) {
 	signed, records, err := parseRevocations(req.Signed)
 	if err != nil {
 		return removal{}, err

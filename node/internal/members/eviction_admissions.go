@@ -40,22 +40,30 @@ func (e *Evictor) savedNetwork(ctx context.Context, reported []records.Admission
 	return access.New(facts), nil
 }
 
+// Admissions is a list of members that may be absent. See lookup.Admissions for Gap and Incomplete.
+type Admissions struct {
+	Grants     map[pki.ID][]access.Grant // about each member
+	Members    []access.Member
+	Gap        string
+	Incomplete []string
+}
+
 // Admissions lists the members that any node has a record of, or those that match a name or ID prefix.
-func (e *Evictor) Admissions(ctx context.Context, peer string) (core.Admissions, error) {
+func (e *Evictor) Admissions(ctx context.Context, peer string) (Admissions, error) {
 	return e.admissionsWith(ctx, peer, e.AskAdmissions(ctx, peer, nil))
 }
 
 // LocalAdmissions is like Admissions, but uses only this node's records.
-func (e *Evictor) LocalAdmissions(ctx context.Context, peer string) (core.Admissions, error) {
+func (e *Evictor) LocalAdmissions(ctx context.Context, peer string) (Admissions, error) {
 	return e.admissionsWith(ctx, peer, lookup.Admissions{})
 }
 
 // admissionsWith lists the members that match peer in this node's records and in found.
-func (e *Evictor) admissionsWith(ctx context.Context, peer string, found lookup.Admissions) (core.Admissions, error) {
+func (e *Evictor) admissionsWith(ctx context.Context, peer string, found lookup.Admissions) (Admissions, error) {
 	var unsaved error
 	network, err := e.savedNetwork(ctx, found.Records, &unsaved)
 	if err != nil {
-		return core.Admissions{}, fmt.Errorf("list admissions: %w", err)
+		return Admissions{}, fmt.Errorf("list admissions: %w", err)
 	}
 	if unsaved != nil {
 		found.Incomplete = append(found.Incomplete, unsaved.Error())
@@ -70,7 +78,7 @@ func (e *Evictor) admissionsWith(ctx context.Context, peer string, found lookup.
 			members[i].EvictedAt = max(m.EvictedAt, e.Self.Identify(m.ID, chain).EvictedAt)
 		}
 	}
-	return core.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
+	return Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
 // EndOf returns the end of a node's membership. Unless this node knows it as a member, EndOf asks the network, because

@@ -23,7 +23,7 @@ const (
 
 // fetchRemovals fetches the removals of every server that answers, if the request signs those of another member again.
 // For a retirement, it returns the servers other than the target that may hold removals which this node still lacks.
-func (e *Evictor) fetchRemovals(ctx context.Context, req core.RevocationRequest, found lookup.Admissions) (unheard []server, err error) {
+func (e *Evictor) fetchRemovals(ctx context.Context, req RevocationRequest, found lookup.Admissions) (unheard []server, err error) {
 	if !req.KeepOthers && !req.Vouch {
 		return nil, nil
 	}
@@ -46,7 +46,7 @@ func (e *Evictor) fetchRemovals(ctx context.Context, req core.RevocationRequest,
 
 // heardAllSigners reports whether this node has fetched, from their own signers, all the removals that a retirement can
 // override. If so, the unheard servers can hold no others.
-func (e *Evictor) heardAllSigners(ctx context.Context, req core.RevocationRequest, found lookup.Admissions, unheard []server) (bool, error) {
+func (e *Evictor) heardAllSigners(ctx context.Context, req RevocationRequest, found lookup.Admissions, unheard []server) (bool, error) {
 	if req.Founder { // the key can have signed removals on any server
 		return false, nil
 	}

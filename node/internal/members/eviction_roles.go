@@ -19,10 +19,17 @@ import (
 // A member that learned of the eviction first would end the calls of the members that are kept.
 const grantLead = time.Second
 
+// A RolesRequest asks to replace the roles of a peer or token. See SetRolesRequest in admin.proto.
+type RolesRequest struct {
+	access.RoleRequest
+	DryRun bool     // return the plan without carrying it out
+	Signed [][]byte // grants that the founder key has signed, to be applied as they are
+}
+
 // SetRoles plans a change of roles and, unless req is a dry run or the founder key is to sign, carries
 // it out. The grant is on disk before any peer hears of it. A removal that no other server confirms stays
 // in force, but SetRoles returns ErrUnreachable.
-func (e *Evictor) SetRoles(ctx context.Context, req core.RolesRequest) (out core.RevocationResult, err error) {
+func (e *Evictor) SetRoles(ctx context.Context, req RolesRequest) (out RevocationResult, err error) {
 	m, err := e.Self.Require()
 	if err == nil {
 		err = e.Self.AwaitRoles(ctx)
@@ -81,7 +88,7 @@ func (e *Evictor) SetRolesAndLog(ctx context.Context, req access.RoleRequest) er
 	if req.Peer.IsZero() == (req.Token == "") {
 		return fmt.Errorf("set roles: %w: specify either a peer or a token", core.ErrInvalid)
 	}
-	out, err := e.SetRoles(ctx, core.RolesRequest{RoleRequest: req})
+	out, err := e.SetRoles(ctx, RolesRequest{RoleRequest: req})
 	if errors.Is(err, gossip.ErrNotAbove) {
 		return core.Also(err, core.ErrRefused)
 	}
@@ -140,7 +147,7 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) (removal, e
 // leadWithGrants signs the grants that an eviction needs, unless the founder key has signed them already, and
 // then waits grantLead for the grants to spread. It returns the grants that it signed.
 func (e *Evictor) leadWithGrants(
-	ctx context.Context, req core.RevocationRequest, found lookup.Admissions, unheard []server,
+	ctx context.Context, req RevocationRequest, found lookup.Admissions, unheard []server,
 ) (grants []access.Grant, err error) {
 	signsHere := len(req.Signed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
 	if signsHere && e.Self.HasGrants() {

@@ -59,14 +59,14 @@ func (d *Dialer) RecordAddresses(cfg *config.Config, m *core.Member) []string {
 // advertised yet.
 func (d *Dialer) RegisterAddresses(p core.Listeners) []string {
 	cfg, bound := d.Settings(), p.Gossip.Addr().String()
-	return core.RegisterAddresses(d.GossipAddresses(cfg, bound), len(cfg.Gossip.Advertise) > 0, bound, p.Register.Addr().String())
+	return RegisterAddresses(d.GossipAddresses(cfg, bound), len(cfg.Gossip.Advertise) > 0, bound, p.Register.Addr().String())
 }
 
 // SetAdvertised records the gossip addresses in the member record. It runs in the event loop.
 func (d *Dialer) SetAdvertised(cfg *config.Config, m *core.Member, addresses []string) {
 	d.addresses.advertised = addresses
 	if m.Listening() {
-		registration := core.RegisterAddresses(addresses, len(cfg.Gossip.Advertise) > 0, m.GossipAddress, m.RegisterAddress)
+		registration := RegisterAddresses(addresses, len(cfg.Gossip.Advertise) > 0, m.GossipAddress, m.RegisterAddress)
 		d.registration.Store(&registration)
 	}
 }
@@ -169,6 +169,44 @@ func redial(m *core.Member, peers []pki.ID) {
 	}
 }
 
+// RegisterAddresses returns the registration addresses for the tokens of a node. Its ports are bound to
+// gossip and register, and it advertises the given gossip addresses. Configured says whether those come
+// from gossip.advertise.
+//
+// Usually, the result is each advertised host with the registration port. If the two ports are the same,
+// it is the advertised addresses themselves, whose ports differ behind port forwarding. If the registration
+// port is bound to a host of its own, the result has that address, and has the advertised hosts only if
+// they are configured, as they are behind NAT.
+func RegisterAddresses(advertised []string, configured bool, gossip, register string) (out []string) {
+	if gossip == register {
+		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
+	}
+
+	registerHost, port, err := net.SplitHostPort(register)
+	if err != nil {
+		return nil
+	}
+
+	gossipHost, _, _ := net.SplitHostPort(gossip)
+	hasOwnHost := registerHost != gossipHost && registerHost != "" && !net.ParseIP(registerHost).IsUnspecified()
+	if hasOwnHost {
+		if !configured {
+			advertised = nil
+		}
+		advertised = append(slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses-1)]), register)
+	}
+
+	for _, a := range advertised {
+		host, _, err := net.SplitHostPort(a)
+		host, _, _ = strings.Cut(host, "%") // a zone means nothing on another machine
+		address := net.JoinHostPort(host, port)
+		if err == nil && !slices.Contains(out, address) && len(out) < pki.MaxTokenAddresses {
+			out = append(out, address)
+		}
+	}
+	return out
+}
+
 // PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
 // port is chosen only at startup.
 func PlannedAddresses(cfg config.Config) []string {
@@ -182,7 +220,7 @@ func PlannedAddresses(cfg config.Config) []string {
 		bound = "0.0.0.0" + bound
 	}
 	advertised := advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts())
-	return core.RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
+	return RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
 }
 
 // PlannedGossipAddresses returns the gossip addresses of a node that is not running. A free port and the IP

@@ -52,7 +52,7 @@ var advice = [remedyCount]string{
 		"or add an IPv6 address to gossip.advertise on a peer that has one",
 	remedyNetwork: "check this machine's network connection, and for peers behind NAT, that they can connect to " +
 		"its gossip port and that relay.offer is on" + localNetworkAdvice(runtime.GOOS),
-	remedyDNS: core.DNSAdvice,
+	remedyDNS: DNSAdvice,
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
 		"If the peers have moved, add a peer's new gossip address with g2g seeds add HOST:PORT",
 }
@@ -133,6 +133,9 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	}
 	state.why = ""
 }
+
+// DNSAdvice is the advice for a failure to resolve a host name.
+const DNSAdvice = "check that this machine's DNS servers answer, and that the host name has a DNS record"
 
 // Describe adds to a snapshot why the node reaches no peer, once it has warned of that. It is safe for concurrent use.
 func (d *Dialer) Describe(p *core.Snapshot) {

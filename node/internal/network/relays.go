@@ -291,9 +291,8 @@ func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
 func (r *Relays) Describe(m *core.Member, p *core.Snapshot) {
 	stats := r.Hub.Stats()
 	p.Relaying = core.Relaying{
-		Paths: r.Direct.Counts(), Edges: stats.Edges, Connections: stats.Connections, Bytes: stats.Bytes, Rate: r.moved.Rate(p.Now),
-		Limit:  uint64(r.Settings().Relay.Rate), //nolint:gosec // validated
-		Waited: stats.Waited, Throttled: stats.Throttled, Full: len(stats.Edges) == relay.MaxEdges,
+		Stats: stats, Full: len(stats.Edges) == relay.MaxEdges, Paths: r.Direct.Counts(), Rate: r.moved.Rate(p.Now),
+		Limit: uint64(r.Settings().Relay.Rate), //nolint:gosec // validated
 	}
 
 	p.Dials = map[pki.ID]core.Dials{}

@@ -96,7 +96,7 @@ type ForwardStatus struct {
 	Providers int    // available peers that may get its calls
 	Running   int
 	InUse     string          // space-separated IDs of the providers that get its calls
-	Failure   *[]health.Check // nil unless the path is failing; must not be modified
+	Checks    *[]health.Check // why the path is failing, with the verdict first, or nil; must not be modified
 	Fallback  string          // why it passes on single calls instead of connections
 
 	MostlyErrors bool // of its recent calls
@@ -344,7 +344,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
 			Rule: up.Rule, Bound: e.port.boundAddress(up.Rule), Providers: len(providers), Running: e.rule.Running(),
-			Failure: failure, Fallback: up.Fallback(),
+			Checks: failure, Fallback: up.Fallback(),
 			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})
 	}

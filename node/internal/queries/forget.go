@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/engine"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/view"
@@ -25,25 +24,44 @@ const (
 	clientsFlag             // the node has live client-mode members, which the query cannot reach
 )
 
+// MaxForget is the maximum number of peers in one Forget request.
+const MaxForget = 64
+
+// Forgotten is the result of asking the network to forget peers. See ForgetResponse in admin.proto.
+type Forgotten struct {
+	Forgot   int
+	Unlisted int
+	Failed   []Holdout
+	Coverage fanout.Coverage
+	Clients  bool
+}
+
+// A Holdout is a member that may still list a peer that it was asked to forget.
+type Holdout struct {
+	ID     pki.ID
+	Name   string
+	Reason string
+}
+
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
-func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (core.Forgotten, error) {
+func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (Forgotten, error) {
 	query := fanout.Query{Name: engine.Forget, Budget: forgetBudget}
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}
 	r, err := q.run(ctx, query, q.Engine.Query) // dead members are no error here
 	if err != nil && len(r.Answers) == 0 {      // otherwise, the result says what is missing
-		return core.Forgotten{}, err
+		return Forgotten{}, err
 	}
 
-	result := core.Forgotten{Coverage: r.Coverage}
+	result := Forgotten{Coverage: r.Coverage}
 	for _, a := range r.Answers {
 		switch {
 		case a.Error != "":
-			result.Failed = append(result.Failed, core.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			result.Failed = append(result.Failed, Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
 			continue
 		case len(a.Body) == 0:
-			result.Failed = append(result.Failed, core.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			result.Failed = append(result.Failed, Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
 			continue
 		case a.Body[0]&forgotFlag != 0:
 			result.Forgot++
@@ -54,7 +72,7 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (core.Forgotten, e
 	}
 
 	for _, m := range r.Missed {
-		result.Failed = append(result.Failed, core.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+		result.Failed = append(result.Failed, Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
 	}
 	return result, nil
 }
@@ -62,8 +80,8 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (core.Forgotten, e
 // answerForget forgets the peers in the payload of a forget query, and returns one byte of flags.
 func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
 	const size = len(pki.ID{})
-	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > core.MaxForget*size {
-		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", core.MaxForget)
+	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > MaxForget*size {
+		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", MaxForget)
 	}
 
 	var sender pki.ID // zero if unknown

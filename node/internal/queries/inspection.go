@@ -17,6 +17,10 @@ import (
 // InspectRole lets a member inspect every other.
 const InspectRole = "g2g.inspect"
 
+// An Answerer runs a read-only method of the admin API, and passes each encoded reply to send. It returns when the method
+// has ended, send has failed or ctx is done. Its error is a gRPC status.
+type Answerer = func(ctx context.Context, method string, request []byte, send func(reply []byte) error) error
+
 // InspectionConfig lists what an Inspection needs.
 type InspectionConfig struct {
 	Dir    *store.Dir
@@ -30,7 +34,7 @@ type InspectionConfig struct {
 	FindingKinds  func(core.Snapshot) []string
 
 	// Answer runs a read-only method of the admin API. It is nil if the node has none.
-	Answer core.Answerer
+	Answer Answerer
 
 	Resolve      func(ctx context.Context, peer string) (pki.ID, error) // a server-mode member, or this node
 	AddressesOf  func(context.Context, pki.ID) []string

@@ -17,24 +17,31 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// An InspectionTarget is a member that this node can ask to be inspected.
+type InspectionTarget struct {
+	ID           pki.ID
+	Name         string
+	RolesCommand string // gives this node the role that it lacks; empty if it lacks none
+}
+
 // Target returns the member with the given name, ID or ID prefix, which may be this node. It fails if the member cannot be
 // inspected, whatever roles this node holds.
-func (in *Inspection) Target(ctx context.Context, peer string) (core.InspectionTarget, error) {
+func (in *Inspection) Target(ctx context.Context, peer string) (InspectionTarget, error) {
 	id, err := in.Resolve(ctx, peer)
 	switch {
 	case errors.Is(err, core.ErrNoPort):
-		return core.InspectionTarget{}, errors.New("a client-mode member cannot be inspected, because it accepts no connections")
+		return InspectionTarget{}, errors.New("a client-mode member cannot be inspected, because it accepts no connections")
 	case errors.Is(err, core.ErrAmbiguous):
-		return core.InspectionTarget{}, core.Also(err, core.ErrInvalid)
+		return InspectionTarget{}, core.Also(err, core.ErrInvalid)
 	case errors.Is(err, core.ErrNoPeer):
-		return core.InspectionTarget{}, core.Also(err, gossip.ErrNoPeer)
+		return InspectionTarget{}, core.Also(err, gossip.ErrNoPeer)
 	case err != nil:
-		return core.InspectionTarget{}, err
+		return InspectionTarget{}, err
 	case id == in.Self.ID():
-		return core.InspectionTarget{ID: id, Name: in.NameOf(id)}, nil
+		return InspectionTarget{ID: id, Name: in.NameOf(id)}, nil
 	}
 
-	target := core.InspectionTarget{ID: id, RolesCommand: in.RolesCommand(pki.Chain{}, InspectRole)}
+	target := InspectionTarget{ID: id, RolesCommand: in.RolesCommand(pki.Chain{}, InspectRole)}
 	err = core.Try(ctx, in.Loop.Do, func(now time.Time, m *gossip.Machine) error {
 		if why := m.Evicted(now); why != "" {
 			return core.NotMember(why)

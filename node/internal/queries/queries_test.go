@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -23,7 +22,7 @@ func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
 
 // The payload of a forget query must consist of 1 to MaxForget node IDs, of 32 bytes each.
 func TestForgetRejectsMalformedPayloads(t *testing.T) {
-	for _, size := range []int{0, 31, 33, 32 * (core.MaxForget + 1)} {
+	for _, size := range []int{0, 31, 33, 32 * (MaxForget + 1)} {
 		if _, err := new(Queries).answerForget(t.Context(), make([]byte, size)); err == nil || !strings.Contains(err.Error(), "node IDs") {
 			t.Errorf("%d bytes: got %v, want an error about node IDs", size, err)
 		}

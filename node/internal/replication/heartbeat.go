@@ -162,17 +162,29 @@ func (p *Publisher) catchUp(now time.Time, machine *gossip.Machine) {
 	}
 }
 
+// A SignatureStatus is a node's data signature, with its origin and age.
+type SignatureStatus struct {
+	signature.Signature               // embeds Dimension, Mean, Histogram and Count
+	ID                  pki.ID        // the node that published the data signature
+	Name                string        // that node's name
+	Sequence            uint64        // sequence number of that node's latest heartbeat
+	Age                 time.Duration // age of that heartbeat
+	Published           bool          // false if no data signature is known
+	Divergence          float64       // divergence from the local data, from 0 to 1
+	Comparable          bool          // whether Divergence is valid
+}
+
 // Show returns the data signature of a peer, or of this node if id is zero.
-func (p *Publisher) Show(ctx context.Context, id pki.ID) (core.SignatureStatus, error) {
+func (p *Publisher) Show(ctx context.Context, id pki.ID) (SignatureStatus, error) {
 	m, err := p.Self.Require()
 	if err != nil {
-		return core.SignatureStatus{}, fmt.Errorf("show signature: %w", err)
+		return SignatureStatus{}, fmt.Errorf("show signature: %w", err)
 	}
 	s, err := p.Self.Snapshot(ctx)
 	if err != nil {
-		return core.SignatureStatus{}, fmt.Errorf("show signature: %w", err)
+		return SignatureStatus{}, fmt.Errorf("show signature: %w", err)
 	}
-	own := core.SignatureStatus{ID: p.Self.ID(), Name: p.Settings().Name, Sequence: s.Sequence, Age: s.Age, Signature: s.Signature, Published: s.Published}
+	own := SignatureStatus{ID: p.Self.ID(), Name: p.Settings().Name, Sequence: s.Sequence, Age: s.Age, Signature: s.Signature, Published: s.Published}
 	if id.IsZero() || id == p.Self.ID() {
 		return own, nil
 	}
@@ -181,13 +193,13 @@ func (p *Publisher) Show(ctx context.Context, id pki.ID) (core.SignatureStatus, 
 			return signatureOf(ctx, m, peer, s.Signature), nil
 		}
 	}
-	return core.SignatureStatus{}, fmt.Errorf("show signature: %w: unknown peer %s", core.ErrInvalid, id.Short())
+	return SignatureStatus{}, fmt.Errorf("show signature: %w: unknown peer %s", core.ErrInvalid, id.Short())
 }
 
 // signatureOf asks a peer for its full data signature and compares it with own. If that fails, it returns the
 // signature from gossip. It does not store the response.
-func signatureOf(ctx context.Context, m *core.Member, peer gossip.Peer, own signature.Signature) core.SignatureStatus {
-	shown := core.SignatureStatus{
+func signatureOf(ctx context.Context, m *core.Member, peer gossip.Peer, own signature.Signature) SignatureStatus {
+	shown := SignatureStatus{
 		ID: peer.ID, Name: peer.Name, Sequence: peer.HeartbeatSequence, Age: peer.Age,
 		Divergence: peer.Divergence, Comparable: peer.Comparable,
 	}

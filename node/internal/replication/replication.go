@@ -43,7 +43,7 @@ type Config struct {
 	NewRand  func() (*rand.Rand, error)
 
 	// Items is the embedding program's data, if it has any.
-	Items core.Items
+	Items Items
 
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
@@ -156,7 +156,7 @@ func (r *Replicator) replicatesSamples() bool {
 }
 
 // setSource makes a program's items the data to exchange, unless there is data already.
-func (r *Replicator) setSource(items core.Items) (detach func(), err error) {
+func (r *Replicator) setSource(items Items) (detach func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.source != nil {
@@ -170,8 +170,29 @@ func (r *Replicator) setSource(items core.Items) (detach func(), err error) {
 	}, nil
 }
 
+// Items is the interface through which a node replicates an application's data. The node chooses
+// the peer, the time and the size of each transfer, and the application chooses its content. The
+// methods are called concurrently and must return when their context is done.
+type Items interface {
+	// Have describes the local data so that the peer from can avoid sending it again. The
+	// application defines the format. The result may be empty and must not exceed 4 KiB.
+	Have(ctx context.Context, from pki.ID) ([]byte, error)
+
+	// Offer returns the items to send to a peer whose Have method returned have. The items must fit
+	// in room bytes, counting 4 extra bytes per item, and must not be modified afterward.
+	Offer(ctx context.Context, to pki.ID, have []byte, room int) ([][]byte, error)
+
+	// Accept stores the items that a peer offered and returns how many were new. An error rejects
+	// the whole batch, and the node stops requesting data from that peer for an hour.
+	Accept(ctx context.Context, from pki.ID, items [][]byte) (fresh int, err error)
+
+	// Accepted reports that a peer accepted the items that Offer returned. An application that
+	// moves items instead of copying them must keep them at least until this call.
+	Accepted(to pki.ID, items [][]byte)
+}
+
 // Attach exchanges the items of a program in another process, until detach is called.
-func (r *Replicator) Attach(items core.Items) (detach func(), err error) {
+func (r *Replicator) Attach(items Items) (detach func(), err error) {
 	if r.Settings().Signature.Source != config.SourceApplication {
 		return nil, fmt.Errorf("exchange items: %w: %w", core.ErrInvalid, core.ErrSource)
 	}

@@ -12,8 +12,24 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
+// A LoadBatch is a part of the input of a load.
+type LoadBatch struct {
+	Samples [][]float32
+	Columns []string // the names of the columns, which may only come with or after the first sample
+	More    bool     // another batch follows
+}
+
+// Loaded is the result of loading samples.
+type Loaded struct {
+	Added      int        // number of new samples
+	Duplicates int        // number of samples that were already present
+	Stat       store.Stat // totals after the load
+	Removed    int        // number of samples that ReplaceData deleted
+	Displaced  int        // number of other nodes' samples that were dropped because the store is full
+}
+
 // Load adds the batches of samples that next returns, atomically.
-func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (core.LoadBatch, error)) (loaded core.Loaded, err error) {
+func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func() (LoadBatch, error)) (loaded Loaded, err error) {
 	if r.Life.Stopped.Reached() {
 		return loaded, core.ErrStopped
 	}
@@ -47,13 +63,13 @@ func (r *Replicator) Load(ctx context.Context, opt store.LoadOptions, next func(
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
 			"samples", load.Displaced, "limit", r.Dir.Samples().Capacity(), "hint", capacityHint)
 	}
-	return core.Loaded{
-		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
+	return Loaded{
+		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: stat,
 	}, err
 }
 
 // loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
-func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (core.LoadBatch, error)) (more bool, err error) {
+func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() (LoadBatch, error)) (more bool, err error) {
 	defer r.Panics.Catch("load data: next", &err)
 	batch, err := next()
 	if err == nil {
@@ -90,39 +106,37 @@ func (r *Replicator) Clear(received bool) (removed int, err error) {
 }
 
 // Origins lists the nodes that loaded the stored samples.
-func (r *Replicator) Origins() ([]core.DataOrigin, error) {
+func (r *Replicator) Origins() ([]store.Origin, error) {
 	if r.Life.Stopped.Reached() {
 		return nil, core.ErrStopped
 	}
-	stored, err := r.Dir.Samples().Origins(time.Now())
-	origins := make([]core.DataOrigin, len(stored))
-	for i, o := range stored {
-		origins[i] = core.DataOrigin(o)
-	}
-	return origins, err
+	return r.Dir.Samples().Origins(time.Now())
 }
 
 // Stat returns the number and size of the stored samples.
-func (r *Replicator) Stat() (core.DataStat, error) {
+func (r *Replicator) Stat() (store.Stat, error) {
 	if r.Life.Stopped.Reached() {
-		return core.DataStat{}, core.ErrStopped
+		return store.Stat{}, core.ErrStopped
 	}
-	stat, err := r.Dir.Samples().Stat()
-	return statOf(stat), err
+	return r.Dir.Samples().Stat()
+}
+
+// SampleState complements [store.Stat] for the admin API.
+type SampleState struct {
+	Hash           uint64   // 0 if there is none
+	Columns        []string // nil if the names are unknown
+	SwappedColumns bool     // another origin has one of those names in another position
+	OverCapacity   bool     // some samples may have no replica
 }
 
 // State returns what describes the stored samples besides their number and size.
-func (r *Replicator) State() (core.SampleState, error) {
+func (r *Replicator) State() (SampleState, error) {
 	stat, err := r.Dir.Samples().Stat()
 	if err != nil {
-		return core.SampleState{}, err
+		return SampleState{}, err
 	}
 	columns, swapped, err := r.Dir.Samples().Columns()
-	return core.SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
-}
-
-func statOf(s store.Stat) core.DataStat {
-	return core.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
+	return SampleState{Hash: stat.Hash, Columns: columns, SwappedColumns: swapped, OverCapacity: r.unreplicated.Load()}, err
 }
 
 // Draw returns up to count distinct samples, chosen at random.

@@ -42,11 +42,11 @@ func (e badItems) Unwrap() error { return e.error }
 
 // A programSource exchanges a program's items.
 type programSource struct {
-	items     core.Items
+	items     Items
 	handovers *handovers
 }
 
-func newProgramSource(items core.Items) programSource { return programSource{items, newHandovers()} }
+func newProgramSource(items Items) programSource { return programSource{items, newHandovers()} }
 
 func (programSource) maxBatch(*budget) int { return transport.MaxRoom }
 

@@ -132,12 +132,12 @@ func New(cfg Config) *Restarter {
 }
 
 // Restart checks the next program, and starts the restart in the background. If it fails, nothing has changed.
-func (r *Restarter) Restart() (core.Restart, error) {
+func (r *Restarter) Restart() (Plan, error) {
 	if r.Program == nil {
-		return core.Restart{}, errEmbedded
+		return Plan{}, errEmbedded
 	}
 	if r.busy.Swap(true) {
-		return core.Restart{}, errRestarting
+		return Plan{}, errRestarting
 	}
 
 	// The restart does not depend on its command, whose own session may end.
@@ -152,7 +152,7 @@ func (r *Restarter) Restart() (core.Restart, error) {
 	if err != nil {
 		r.busy.Store(false)
 		r.Log.Error("refused to restart", "error", err)
-		return core.Restart{}, err
+		return Plan{}, err
 	}
 
 	// A broadcast's handler runs at most once, so one that starts now could only be lost.
@@ -179,7 +179,7 @@ func (r *Restarter) checkDataDirectory(ctx context.Context) error {
 }
 
 // run keeps the node serving for as long as that saves work, and then stops it. A request to stop, which ends ctx, wins.
-func (r *Restarter) run(ctx context.Context, plan core.Restart) {
+func (r *Restarter) run(ctx context.Context, plan Plan) {
 	// A stop would fail the calls that wait for the node to catch up, including the tunnels of the previous restart.
 	for r.CatchingUp() && base.Sleep(ctx, callPoll) {
 	}

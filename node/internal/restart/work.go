@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/base"
-	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -22,10 +21,23 @@ const (
 	maxCommandDelay = 4 * time.Second
 )
 
+// A Plan describes a restart that the node has accepted.
+type Plan struct {
+	ID      string
+	Program string        // the path of the next program
+	Timeout time.Duration // limits the wait for the work in progress, which the other fields count
+
+	Calls    int // that cannot pause
+	Relayed  int // connections between other members
+	Handlers int
+	Queries  int // of other members
+	Commands int // of the admin API
+}
+
 // plan counts the work in progress.
-func (r *Restarter) plan(ctx context.Context) core.Restart {
+func (r *Restarter) plan(ctx context.Context) Plan {
 	calls := r.Calls.WatchUnpausable()
-	return core.Restart{
+	return Plan{
 		Calls: calls(), Relayed: r.MovableRelayed(ctx), Handlers: r.handlers(), Queries: r.Queries.Len(), Commands: r.Commands.Len(),
 		Timeout: r.Settings().Stop.Timeout,
 	}
@@ -38,7 +50,7 @@ func (r *Restarter) handlers() int {
 
 // finishWork waits for the work in progress, and cuts what outlasts the plan's timeout, except for calls. It reports false if
 // ctx has ended, because the node stops instead.
-func (r *Restarter) finishWork(ctx context.Context, plan core.Restart) bool {
+func (r *Restarter) finishWork(ctx context.Context, plan Plan) bool {
 	deadline := time.Now().Add(plan.Timeout)
 	waiting, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()

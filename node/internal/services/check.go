@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,7 +21,7 @@ const maxConcurrentChecks = 8
 // Check tests the route and the forwards of a service, given as a valid selector, or all rules if service is empty.
 // If the service has neither kind of rule, Check tests the proxies that can reach it, or else a temporary
 // forward that has no address and allows every provider.
-func (s *Services) Check(ctx context.Context, service string) (routes, forwards []core.RuleStatus, err error) {
+func (s *Services) Check(ctx context.Context, service string) (routes []proxy.RouteStatus, forwards []proxy.ForwardStatus, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
 	}
@@ -31,9 +32,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	var p core.Snapshot
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
-	isOtherService := func(r core.RuleStatus) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	isWanted := func(r config.Rule) bool { return slices.Contains([]string{"", r.Service, r.Name()}, service) }
 	proxies := proxiesFor(p.Forwards, service)
-	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
+	routes = lists.Filter(p.Routes, func(r proxy.RouteStatus) bool { return isWanted(r.Rule) })
+	forwards = lists.Filter(p.Forwards, func(f proxy.ForwardStatus) bool { return isWanted(f.Rule) })
 
 	if len(routes) > 0 {
 		// A node that offers a service itself need not reach it, unless a proxy's list suggests that it does.
@@ -44,10 +46,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
 		temporary := config.Rule{Service: service, Protocol: s.offeredProtocol(ctx, service), Allow: config.Allow(config.AnyMember)}
-		forwards = []core.RuleStatus{{Rule: temporary}}
+		forwards = []proxy.ForwardStatus{{Rule: temporary}}
 	}
 
-	if slices.ContainsFunc(forwards, func(f core.RuleStatus) bool { return forMembers(f.Rule) }) {
+	if slices.ContainsFunc(forwards, func(f proxy.ForwardStatus) bool { return forMembers(f.Rule) }) {
 		s.refreshMembers(ctx)
 	}
 
@@ -64,7 +66,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	for i, r := range routes {
 		start(func() {
 			if tested, ok := s.Routes.Check(ctx, r.Service); ok {
-				routes[i] = s.routeOf(tested)
+				routes[i] = s.withReason(tested)
 			}
 		})
 	}
@@ -84,7 +86,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 
 // proxiesFor returns the proxies' rules for every service, as if they named the given one. It returns none if that is
 // not a name that a host can have.
-func proxiesFor(forwards []core.RuleStatus, service string) (proxies []core.RuleStatus) {
+func proxiesFor(forwards []proxy.ForwardStatus, service string) (proxies []proxy.ForwardStatus) {
 	for _, f := range forwards {
 		tags, isWildcard := strings.CutPrefix(f.Service, "*")
 		if !isWildcard || strings.Contains(service, "?") { // a host cannot select tags
@@ -99,7 +101,7 @@ func proxiesFor(forwards []core.RuleStatus, service string) (proxies []core.Rule
 }
 
 // allowsAProvider reports whether the list of a forward accepts a peer that provides its service.
-func (s *Services) allowsAProvider(f core.RuleStatus) bool {
+func (s *Services) allowsAProvider(f proxy.ForwardStatus) bool {
 	return len(s.choose(upstream.ForService(f.Service, f.Allow)).Usable()) > 0
 }
 
@@ -117,8 +119,8 @@ func (s *Services) offeredProtocol(ctx context.Context, selector string) string 
 }
 
 // ConfirmBackends returns the routes for a readiness probe; see [proxy.Routes.Confirm].
-func (s *Services) ConfirmBackends(ctx context.Context) []core.RuleStatus {
-	return lists.Map(s.Routes.Confirm(ctx), s.routeOf)
+func (s *Services) ConfirmBackends(ctx context.Context) []proxy.RouteStatus {
+	return lists.Map(s.Routes.Confirm(ctx), s.withReason)
 }
 
 // RolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a

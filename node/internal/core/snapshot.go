@@ -4,14 +4,14 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// The files report_*.go declare what the subsystems exchange with their callers, so that they can serve the admin API
-// without importing it. Package node exports some of these types as aliases, so their exported fields are public API.
-
-// A Snapshot is a snapshot of a node's state. Callers must not modify it.
+// A Snapshot is a snapshot of a node's state, to which each subsystem adds its part. Callers must not modify it.
 type Snapshot struct {
 	Gossip          *gossip.Snapshot                 // peers and gossip state; nil before joining
 	ID              pki.ID                           // this node's ID
@@ -40,9 +40,9 @@ type Snapshot struct {
 	AwaitsRoles     bool                             // whether an allow list names a role, and the grants are not synchronized yet
 	Unlisted        []Unlisted                       // the rules that lack an allow list
 	Leaving         bool                             // whether the node is shutting down
-	Routes          []RuleStatus                     // sorted by service
-	Forwards        []RuleStatus                     // in the order of the configuration
-	ServiceStats    []ServiceStats                   // sorted by service, then by side
+	Routes          []proxy.RouteStatus              // sorted by service
+	Forwards        []proxy.ForwardStatus            // in the order of the configuration
+	ServiceStats    []inflight.Stats                 // sorted by service, then by side
 	Relaying        Relaying                         // what this node relays for other members
 	Dials           map[pki.ID]Dials                 // the latest connection attempts to peers
 
@@ -65,14 +65,10 @@ type Tag struct {
 
 // Relaying describes a node's work as a relay.
 type Relaying struct {
-	Edges       []pki.ID      // the members that use this node as their relay, sorted
-	Connections int           // relayed connections that are open
-	Bytes       uint64        // bytes relayed since the node started
-	Rate        uint64        // recent traffic, in bytes per second
-	Limit       uint64        // relay.rate; 0 for none
-	Waited      time.Duration // total time that connections have waited for the limit
-	Throttled   bool          // the limit has recently delayed connections
-	Full        bool          // it has as many edges as it accepts
+	relay.Stats
+	Rate  uint64 // recent traffic, in bytes per second
+	Limit uint64 // relay.rate; 0 for none
+	Full  bool   // it has as many edges as it accepts
 
 	// Paths counts this node's own open connections that began through a relay, in both directions,
 	// by state: direct, trying, failed, busy, private, disabled, proxy, dialer or unsupported.
@@ -95,5 +91,20 @@ type DialFailure struct {
 	Reason  reason.Code
 }
 
-// DNSAdvice is the advice for a failure to resolve a host name.
-const DNSAdvice = "check that this machine's DNS servers answer, and that the host name has a DNS record"
+// WaitingSessions are the open calls and tunnels to one service on a connection that has no path to its peer at the moment.
+type WaitingSessions struct {
+	Peer     pki.ID
+	Name     string    // of the peer; empty if it is not known
+	Side     string    // "client" if this node is the caller, and "server" if the peer is
+	Service  string    // empty on a caller's connection that several services share
+	Sessions int       // the number of calls and tunnels
+	Since    time.Time // when the last byte arrived
+	Until    time.Time // when they fail
+}
+
+// An Unlisted is a route, forward or handler that lacks an allow list.
+type Unlisted struct {
+	Setting string // the key of the rule's tables in g2g.toml
+	Rule    string // names the rule, as in "the route for pkg.Search"
+	Command string // gives the rule a list
+}
