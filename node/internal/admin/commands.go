@@ -80,7 +80,7 @@ func trackStream(commands *base.TaskSet) grpc.StreamServerInterceptor {
 	}
 }
 
-// A commandStream stops waiting for its client when its command is cut.
+// A commandStream stops waiting for its client when ctx ends, as it does when a command is cut.
 type commandStream struct {
 	grpc.ServerStream
 	ctx context.Context //nolint:containedctx // a stream has one
