@@ -195,5 +195,5 @@ func TestConnectionModeWhenTheForwardStops(t *testing.T) {
 
 // errorKinds returns the number of status codes with which calls have failed.
 func errorKinds(s inflight.Stats) int {
-	return len(lists.Filter(s.Errors[codes.OK+1:], func(calls uint64) bool { return calls > 0 }))
+	return len(lists.Filter(s.Errors[codes.Canceled:], func(calls uint64) bool { return calls > 0 }))
 }

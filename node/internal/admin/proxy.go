@@ -141,7 +141,7 @@ func statsOf(s inflight.Stats) *adminpb.ServiceStats {
 		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
 		MostlyErrors: s.MostlyErrors, BalancedTunnels: count(s.BalancedTunnels),
 	}
-	for _, n := range s.Errors[codes.OK+1:] {
+	for _, n := range s.Errors[codes.Canceled:] { // every code except OK
 		pb.Errors += n
 	}
 	for _, m := range *s.Methods {

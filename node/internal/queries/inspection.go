@@ -33,7 +33,7 @@ type InspectionConfig struct {
 	LocalSnapshot func(context.Context) (core.Snapshot, error)
 	FindingKinds  func(core.Snapshot) []string
 
-	// Answer runs a read-only method of the admin API. It is nil if the node has none.
+	// Answer runs a read-only method of the admin API. It is nil if the node has none, and is set before the node runs.
 	Answer Answerer
 
 	Resolve      func(ctx context.Context, peer string) (pki.ID, error) // a server-mode member, or this node
