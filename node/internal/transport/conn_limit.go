@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
@@ -88,8 +89,7 @@ type Gate struct {
 	rand    *rand.Rand
 	unknown []*gated
 	known   []*gated
-	recent  map[netip.Addr]uint64 // value of turn at the address's last authentication
-	turn    uint64
+	recent  *base.Cache[netip.Addr, bool]
 	proven  int
 	joiners int    // how many of the proven connections are registrations
 	dropped uint64 // unauthenticated connections that the gate has closed
@@ -103,7 +103,7 @@ func NewGate(c GateConfig) *Gate {
 	if c.Rand == nil {
 		c.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	return &Gate{isKnown: c.Known, limit: MaxUnproven, pacedUntil: c.PacedUntil, rand: c.Rand, recent: make(map[netip.Addr]uint64)}
+	return &Gate{isKnown: c.Known, limit: MaxUnproven, pacedUntil: c.PacedUntil, rand: c.Rand, recent: base.NewCache[netip.Addr, bool](maxRecent)}
 }
 
 // Listen returns a listener whose connections pass through the gate. One gate can guard several
@@ -154,7 +154,7 @@ func (g *Gate) isFullFor(host netip.Addr) bool {
 
 // stateFor returns the state of a new connection from host. g.mu must be held.
 func (g *Gate) stateFor(host netip.Addr, known bool) gateState {
-	if known || g.recent[host] > 0 {
+	if recent, _ := g.recent.Get(host); known || recent {
 		return stateKnown
 	}
 	return stateUnknown
@@ -368,21 +368,9 @@ func (c *gated) release(member bool) {
 
 // remember adds host to g.recent, evicting the least recently used address. g.mu must be held.
 func (g *Gate) remember(host netip.Addr) {
-	if !host.IsValid() {
-		return
+	if host.IsValid() {
+		g.recent.Renew(host, true)
 	}
-	g.turn++
-	g.recent[host] = g.turn
-	if len(g.recent) <= maxRecent {
-		return
-	}
-	oldest := host
-	for h, turn := range g.recent { // turns are distinct, so iteration order does not matter
-		if turn < g.recent[oldest] {
-			oldest = h
-		}
-	}
-	delete(g.recent, oldest)
 }
 
 // Close frees the connection's slot and closes it.

@@ -200,9 +200,9 @@ func TestAuthenticatedAddressBecomesKnown(t *testing.T) {
 		}
 		before := g.Counts()
 		arrive(g, "192.0.2.7:1")
-		if got := g.Counts(); len(g.recent) != maxRecent || before.Known != MaxUnproven || got.Unknown != before.Unknown+1 {
+		if got := g.Counts(); g.recent.Len() != maxRecent || before.Known != MaxUnproven || got.Unknown != before.Unknown+1 {
 			t.Errorf("%d addresses are remembered and the counts went from %+v to %+v, want maxRecent and one more unknown",
-				len(g.recent), before, got)
+				g.recent.Len(), before, got)
 		}
 	})
 }

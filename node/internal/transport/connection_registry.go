@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -41,8 +42,7 @@ const (
 //   - A connection is in peers, under the ID in its verified certificate, from before its
 //     membership is checked until it closes.
 //   - A connection is in calls, under a unique key, for the same time. A resumable one has the key of its first carrier.
-//   - order holds exactly the keys of certs, most recently seen last. owners holds exactly the
-//     hashes of its values.
+//   - owners holds exactly the hashes of the values of certs.
 type Registry struct {
 	// VerifyChain is pki.VerifyChain or a caching equivalent. Set it before the first connection.
 	VerifyChain func([]byte, pki.Genesis) (pki.Chain, error)
@@ -58,8 +58,7 @@ type Registry struct {
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
 	calls  map[any]*connection
-	certs  map[pki.ID]pki.CertificateClaims
-	order  []pki.ID
+	certs  *base.Cache[pki.ID, pki.CertificateClaims]
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 	reset  chan struct{}                // see nextReset
@@ -76,7 +75,7 @@ func NewRegistry() *Registry {
 	return &Registry{
 		peers:  make(map[pki.ID][]*connection),
 		calls:  make(map[any]*connection),
-		certs:  make(map[pki.ID]pki.CertificateClaims),
+		certs:  base.NewCache[pki.ID, pki.CertificateClaims](MaxCertificates),
 		owners: make(map[[sha256.Size]byte]pki.ID),
 		reset:  make(chan struct{}),
 
@@ -196,10 +195,7 @@ func (r *Registry) CloseAll() int {
 
 // Certificate returns the certificate that a member most recently presented.
 func (r *Registry) Certificate(id pki.ID) (pki.CertificateClaims, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	claims, ok := r.certs[id]
-	return claims, ok
+	return r.certs.Get(id)
 }
 
 // Chains returns the verified admission chain of each connection with a member.
@@ -275,19 +271,11 @@ func (r *Registry) overBound(added *connection) *connection {
 func (r *Registry) remember(claims pki.CertificateClaims) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	id := claims.ID
-	if old, ok := r.certs[id]; ok {
-		i := slices.Index(r.order, id)
-		r.order = slices.Delete(r.order, i, i+1)
+	old, displaced := r.certs.Renew(claims.ID, claims)
+	if displaced {
 		delete(r.owners, old.Hash)
-	} else if len(r.order) >= MaxCertificates {
-		delete(r.owners, r.certs[r.order[0]].Hash)
-		delete(r.certs, r.order[0])
-		r.order = slices.Delete(r.order, 0, 1)
 	}
-	r.certs[id] = claims
-	r.owners[claims.Hash] = id
-	r.order = append(r.order, id)
+	r.owners[claims.Hash] = claims.ID
 }
 
 // verified looks up a cached certificate by the hash of its full encoding.
@@ -296,7 +284,8 @@ func (r *Registry) verified(cert []byte) (pki.CertificateClaims, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id, ok := r.owners[hash]
-	return r.certs[id], ok
+	claims, _ := r.certs.Get(id)
+	return claims, ok
 }
 
 // end removes and closes the matching connections, and returns their number.

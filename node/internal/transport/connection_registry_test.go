@@ -137,8 +137,8 @@ func TestRememberedCertificatesAreBounded(t *testing.T) {
 			t.Errorf("certificate %d: remembered = %t, want %t", i, ok, want)
 		}
 	}
-	if len(r.certs) != MaxCertificates || len(r.order) != MaxCertificates {
-		t.Errorf("got %d certificates and %d in the eviction order, want MaxLeaves of each", len(r.certs), len(r.order))
+	if r.certs.Len() != MaxCertificates {
+		t.Errorf("got %d certificates, want %d", r.certs.Len(), MaxCertificates)
 	}
 }
 

@@ -24,25 +24,22 @@ const (
 	// MaxRegistrations limits concurrent registrations.
 	MaxRegistrations = 64
 
-	// maxBuckets limits the addresses in each generation of a limiter.
-	maxBuckets = 512
+	// maxBuckets limits the addresses that a limiter remembers.
+	maxBuckets = 1024
 )
 
-// A limiter rate limits registrations. It remembers at least the last maxBuckets addresses. A
+// A limiter rate limits registrations. It remembers the last maxBuckets addresses. A
 // forgotten address regains its burst, but the global limit still applies.
-//
-// Each address is in either young or old. When young reaches maxBuckets, it replaces old.
 type limiter struct {
-	mu    sync.Mutex
-	all   *rate.Limiter
-	young map[netip.Prefix]*rate.Limiter
-	old   map[netip.Prefix]*rate.Limiter
+	mu      sync.Mutex
+	all     *rate.Limiter
+	buckets *base.Cache[netip.Prefix, *rate.Limiter]
 }
 
 func newLimiter() *limiter {
 	return &limiter{
-		all:   rate.NewLimiter(RegistrationRateInAll, RegistrationRateInAll),
-		young: make(map[netip.Prefix]*rate.Limiter),
+		all:     rate.NewLimiter(RegistrationRateInAll, RegistrationRateInAll),
+		buckets: base.NewCache[netip.Prefix, *rate.Limiter](maxBuckets),
 	}
 }
 
@@ -54,20 +51,13 @@ func (l *limiter) allow(source netip.Prefix) bool {
 	return l.bucket(source).Allow() && l.all.Allow()
 }
 
-// bucket returns the rate limiter of source, and moves it to the young generation. l.mu must be held.
+// bucket returns the rate limiter of source, and marks it as recently used. l.mu must be held.
 func (l *limiter) bucket(source netip.Prefix) *rate.Limiter {
-	if b, ok := l.young[source]; ok {
-		return b
-	}
-	b, ok := l.old[source]
+	b, ok := l.buckets.Get(source)
 	if !ok {
 		b = rate.NewLimiter(RegistrationRate, RegistrationBurst)
 	}
-	delete(l.old, source)
-	if len(l.young) >= maxBuckets {
-		l.old, l.young = l.young, make(map[netip.Prefix]*rate.Limiter)
-	}
-	l.young[source] = b
+	l.buckets.Renew(source, b)
 	return b
 }
 

@@ -60,8 +60,8 @@ func TestLimiterIsBounded(t *testing.T) {
 			if l.allow(sourceOf(hostOf(mustTCP(source(i))))) {
 				passed++
 			}
-			if n := len(l.young) + len(l.old); n > 2*maxBuckets {
-				t.Fatalf("%d addresses are remembered, want at most %d", n, 2*maxBuckets)
+			if n := l.buckets.Len(); n > maxBuckets {
+				t.Fatalf("%d addresses are remembered, want at most %d", n, maxBuckets)
 			}
 		}
 		if passed != RegistrationRateInAll {

@@ -111,8 +111,8 @@ func TestVerifiedCertificatesAreCached(t *testing.T) {
 		old := n.Certificate().Claims
 		n.issueCertificate(9, time.Hour)
 		r.remember(n.Certificate().Claims)
-		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.certs) {
-			t.Errorf("after rotation: got %d hashes for %d certificates, want the old hash removed", len(r.owners), len(r.certs))
+		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != r.certs.Len() {
+			t.Errorf("after rotation: got %d hashes for %d certificates, want the old hash removed", len(r.owners), r.certs.Len())
 		}
 	})
 }

@@ -40,12 +40,12 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s records.SignedBroadcast, err
 func (g *Gate) openBroadcast(e pki.Envelope) (pki.Broadcast, error) {
 	// Only the payload varies in length, so different envelopes cannot yield the same bytes.
 	hash := sha256.Sum256(slices.Concat(e.Key[:], e.Signature, e.Payload))
-	if b, ok := g.opened.get(hash); ok {
+	if b, ok := g.opened.Get(hash); ok {
 		return b, nil
 	}
 	b, err := pki.OpenBroadcast(e, g.network)
 	if err == nil {
-		g.opened.put(hash, b)
+		g.opened.Put(hash, b)
 	}
 	return b, err
 }

@@ -16,7 +16,7 @@ import (
 func (g *Gate) CertRevocation(e pki.Envelope) (c *view.MemberRecord, err error) {
 	defer reject(&c, &err, "certificate revocation")
 	// Verify the record unless exactly these bytes are cached.
-	c, known := g.verifiedRecords.get(e.Key)
+	c, known := g.verifiedRecords.Get(e.Key)
 	if !known || !sameEnvelope(c.Envelope, e) {
 		c, err = g.open(e)
 	}

@@ -11,9 +11,9 @@ package wire
 
 import (
 	"crypto/sha256"
-	"sync"
 	"sync/atomic"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -28,6 +28,9 @@ const (
 	maxCached = 1024 // entries in each verification cache
 )
 
+// A cacheKey is a public key or a SHA-256 hash.
+type cacheKey = [sha256.Size]byte
+
 // A Gate validates the messages of one network. It is safe for concurrent use.
 //
 //  1. Everything in its caches was verified here or in an earlier run (see Recall), and is matched
@@ -38,10 +41,10 @@ const (
 type Gate struct {
 	genesis         pki.Genesis
 	network         pki.NetworkID
-	verifiedRecords cache[*view.MemberRecord] // by key
-	chains          cache[pki.Chain]          // by hash, as the links
-	links           cache[struct{}]           // chain prefixes
-	opened          cache[pki.Broadcast]      // by the hash of the envelope
+	verifiedRecords *base.Cache[cacheKey, *view.MemberRecord] // by key
+	chains          *base.Cache[cacheKey, pki.Chain]          // by hash, as the links
+	links           *base.Cache[cacheKey, struct{}]           // chain prefixes
+	opened          *base.Cache[cacheKey, pki.Broadcast]      // by the hash of the envelope
 	counts          struct{ verifiedRecords, chains, known atomic.Uint64 }
 }
 
@@ -55,7 +58,14 @@ func (g *Gate) Counts() Counts {
 
 // NewGate returns a gate for a network. The genesis record must have been verified.
 func NewGate(genesis pki.Genesis) *Gate {
-	return &Gate{genesis: genesis, network: genesis.Network()}
+	return &Gate{
+		genesis:         genesis,
+		network:         genesis.Network(),
+		verifiedRecords: base.NewCache[cacheKey, *view.MemberRecord](maxCached),
+		chains:          base.NewCache[cacheKey, pki.Chain](maxCached),
+		links:           base.NewCache[cacheKey, struct{}](maxCached),
+		opened:          base.NewCache[cacheKey, pki.Broadcast](maxCached),
+	}
 }
 
 // VerifyChain is [pki.VerifyChain] with a cache for the gate's own network.
@@ -70,16 +80,16 @@ func (g *Gate) VerifyChain(b []byte, genesis pki.Genesis) (pki.Chain, error) {
 // and chain prefixes that are cached.
 func (g *Gate) chain(b []byte) (pki.Chain, error) {
 	hash := sha256.Sum256(b)
-	if c, ok := g.chains.get(hash); ok {
+	if c, ok := g.chains.Get(hash); ok {
 		return c, nil
 	}
-	prefixes := links{cache: &g.links}
+	prefixes := links{Cache: g.links}
 	c, err := pki.VerifyChainKnowing(b, g.genesis, &prefixes)
 	if prefixes.unknown { // count only the chains that needed a signature check
 		g.counts.chains.Add(1)
 	}
 	if err == nil {
-		g.chains.put(hash, c)
+		g.chains.Put(hash, c)
 	}
 	return c, err
 }
@@ -89,57 +99,22 @@ func (g *Gate) chain(b []byte) (pki.Chain, error) {
 // zero hash is ignored.
 func (g *Gate) Recall(chain [sha256.Size]byte) {
 	if chain != [sha256.Size]byte{} {
-		g.links.put(chain, struct{}{})
+		g.links.Put(chain, struct{}{})
 	}
 }
 
 // links gives the verification of one chain access to the cache of chain prefixes.
 type links struct {
-	*cache[struct{}]
+	*base.Cache[cacheKey, struct{}]
 	unknown bool // some prefix was not cached
 }
 
 // Known implements pki.Links.
 func (l *links) Known(prefix [sha256.Size]byte) bool {
-	_, ok := l.get(prefix)
+	_, ok := l.Get(prefix)
 	l.unknown = l.unknown || !ok
 	return ok
 }
 
 // Verified implements pki.Links.
-func (l *links) Verified(prefix [sha256.Size]byte) { l.put(prefix, struct{}{}) }
-
-// cache keeps the values of the last maxCached keys that were added.
-type cache[V any] struct {
-	mu     sync.Mutex
-	values map[[sha256.Size]byte]V
-	order  [maxCached][sha256.Size]byte // ring of keys; once it is full, next is the oldest
-	next   int
-}
-
-func (m *cache[V]) get(key [sha256.Size]byte) (V, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	v, ok := m.values[key]
-	return v, ok
-}
-
-// put stores v under key. In a full cache, a new key displaces the oldest. Replacing a value does
-// not make its key younger.
-func (m *cache[V]) put(key [sha256.Size]byte, v V) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, known := m.values[key]; known {
-		m.values[key] = v
-		return
-	}
-	if m.values == nil {
-		m.values = make(map[[sha256.Size]byte]V)
-	}
-	if len(m.values) == maxCached {
-		delete(m.values, m.order[m.next])
-	}
-	m.values[key] = v
-	m.order[m.next] = key
-	m.next = (m.next + 1) % maxCached
-}
+func (l *links) Verified(prefix [sha256.Size]byte) { l.Put(prefix, struct{}{}) }

@@ -58,7 +58,7 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 		return nil, fmt.Errorf("read member record: %w", err)
 	}
 
-	newest, _ := g.verifiedRecords.get(e.Key) // nil if no record of this node is cached
+	newest, _ := g.verifiedRecords.Get(e.Key) // nil if no record of this node is cached
 	c := newest
 	cached := newest != nil && sameEnvelope(newest.Envelope, e)
 	if cached {
@@ -79,7 +79,7 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 
 	// A replayed older record must not displace the newest one from the cache.
 	if newest == nil || c.Sequence > newest.Sequence {
-		g.verifiedRecords.put(e.Key, c)
+		g.verifiedRecords.Put(e.Key, c)
 	}
 	return c, nil
 }

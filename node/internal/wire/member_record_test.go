@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/view"
 	"github.com/g2g-net/g2g/pki"
@@ -295,26 +296,6 @@ func TestSignMemberRecordRefusals(t *testing.T) {
 	}
 }
 
-// The cache never exceeds maxCached entries, and keeps the latest values of the keys that were added last.
-func TestCacheIsBounded(t *testing.T) {
-	var m cache[int]
-	key := func(i int) [32]byte { return [32]byte{byte(i), byte(i >> 8), byte(i >> 16)} }
-	for i := range 3*maxCached + 7 {
-		m.put(key(i), -1)
-		m.put(key(i), i) // replaces the value without taking another entry
-		if len(m.values) > maxCached {
-			t.Fatalf("the cache holds %d values, want at most %d", len(m.values), maxCached)
-		}
-	}
-	for i := range 3*maxCached + 7 {
-		v, ok := m.get(key(i))
-		want := i >= 2*maxCached+7 // the last maxCached keys
-		if ok != want || (ok && v != i) {
-			t.Fatalf("get(key %d) = %d, %v; want its value, and present = %t", i, v, ok, want)
-		}
-	}
-}
-
 // Reading the same member record twice returns the same pointer, which shows that the second read used the cache.
 func TestCachedMemberRecordIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
@@ -335,16 +316,16 @@ func TestNewerMemberRecordReplacesOlderInCache(t *testing.T) {
 		newest = testutil.Must(nw.gate.MemberRecord(now, Envelope(nw.sign(nw.server, nw.serverRecord).Envelope)))
 	}
 	testutil.Must(nw.gate.MemberRecord(now, old)) // from a member that has not seen the newer records
-	if got, _ := nw.gate.verifiedRecords.get(newest.Key); got != newest || len(nw.gate.verifiedRecords.values) != 1 || len(nw.gate.chains.values) != 1 {
+	if got, _ := nw.gate.verifiedRecords.Get(newest.Key); got != newest || nw.gate.verifiedRecords.Len() != 1 || nw.gate.chains.Len() != 1 {
 		t.Errorf("got %d cached records, %d cached chains, newest cached = %v; want 1, 1, true",
-			len(nw.gate.verifiedRecords.values), len(nw.gate.chains.values), got == newest)
+			nw.gate.verifiedRecords.Len(), nw.gate.chains.Len(), got == newest)
 	}
 }
 
 // The gate returns a cached chain without verifying it. The test caches a chain under bytes that would never verify.
 func TestCachedChainIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
-	nw.gate.chains.put(sha256.Sum256([]byte("no chain")), nw.clientChain)
+	nw.gate.chains.Put(sha256.Sum256([]byte("no chain")), nw.clientChain)
 	if c, err := nw.gate.chain([]byte("no chain")); err != nil || c.Subject() != nw.client.Key() {
 		t.Errorf("chain = %v, %v; want the cached chain, without verification", c, err)
 	}
@@ -365,8 +346,7 @@ func BenchmarkMemberRecord(b *testing.B) {
 		gate := NewGate(nw.genesis)
 		testutil.Must(gate.MemberRecord(now, pb))
 		for b.Loop() {
-			gate.verifiedRecords.values = nil
-			gate.verifiedRecords.next = 0
+			gate.verifiedRecords = base.NewCache[cacheKey, *view.MemberRecord](maxCached)
 			testutil.Must(gate.MemberRecord(now, pb))
 		}
 	})
@@ -404,7 +384,7 @@ func TestRecalledChainSkipsVerification(t *testing.T) {
 	if _, err := restarted.chain(good); err != nil || restarted.Counts().Chains != verifiedBefore {
 		t.Errorf("the recalled chain was rejected or verified again (error %v)", err)
 	}
-	if len(restarted.links.values) != 2 {
-		t.Errorf("got %d cached chain prefixes, want 2", len(restarted.links.values))
+	if restarted.links.Len() != 2 {
+		t.Errorf("got %d cached chain prefixes, want 2", restarted.links.Len())
 	}
 }
