@@ -48,6 +48,13 @@ const (
 	Stopped       Code = "stopped"        // the local node
 )
 
+// Why a node is not accepted as a member. These values are also sent between nodes, and a newer peer may send others.
+const (
+	NotMember Code = "NOT_MEMBER"         // no valid chain for this network, or a revoked certificate
+	Evicted   Code = "EVICTED"            // the node, its token or an ancestor was evicted
+	Expired   Code = "MEMBERSHIP_EXPIRED" // the membership from a standing token has expired
+)
+
 // Of returns the first Code that err wraps, or "".
 func Of(err error) Code {
 	code, _ := errors.AsType[Code](err)

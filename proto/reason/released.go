@@ -90,15 +90,15 @@ func Match(format, message string) (args []string, ok bool) {
 
 // OfRefusal returns the reason and the detail that a membership refusal without status details would have in them, or ""
 // for any other message. Package pki, which imports no other package, produces these phrases.
-func OfRefusal(message string) (reason, detail string) {
+func OfRefusal(message string) (why Code, detail string) {
 	_, detail, found := strings.Cut(message, "not a member of this network: ")
 	switch {
 	case !found:
 		return "", ""
 	case strings.Contains(detail, "evicted"):
-		return "EVICTED", detail
+		return Evicted, detail
 	case strings.Contains(detail, "membership ended"):
-		return "MEMBERSHIP_EXPIRED", detail
+		return Expired, detail
 	}
-	return "NOT_MEMBER", detail
+	return NotMember, detail
 }

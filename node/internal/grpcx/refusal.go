@@ -12,17 +12,6 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// Refusal says why a node is not accepted as a member. Its values are wire format.
-type Refusal string
-
-// The reasons that this version sends. A newer peer may send others.
-const (
-	NoRefusal        Refusal = ""                   // the error is not a membership refusal
-	RefusedNotMember Refusal = "NOT_MEMBER"         // no valid chain for this network, or a revoked certificate
-	RefusedEvicted   Refusal = "EVICTED"            // the node, its token or an ancestor was evicted
-	RefusedExpired   Refusal = "MEMBERSHIP_EXPIRED" // the membership from a standing token has expired
-)
-
 // The domain and the metadata key in google.rpc.ErrorInfo.
 const (
 	domain    = "g2g"
@@ -33,7 +22,7 @@ const (
 func RefusalStatus(code codes.Code, message string, cause error) error {
 	s := status.New(code, message)
 	why, detail := RefusalOf(cause)
-	if why == NoRefusal {
+	if why == "" {
 		return s.Err()
 	}
 	info := &errdetails.ErrorInfo{Domain: domain, Reason: string(why), Metadata: map[string]string{detailKey: detail}}
@@ -43,34 +32,33 @@ func RefusalStatus(code codes.Code, message string, cause error) error {
 	return s.Err()
 }
 
-// RefusalOf returns the reason for a membership refusal and an explanation for people. The error may be
-// local, or a status from another node, and it may be wrapped.
-func RefusalOf(err error) (why Refusal, detail string) {
+// RefusalOf returns the reason for a membership refusal and an explanation for people, or "" for any other error.
+// The error may be local, or a status from another node, and it may be wrapped.
+func RefusalOf(err error) (why reason.Code, detail string) {
 	if e, ok := errors.AsType[*pki.Eviction](err); ok {
 		if e.Ended != 0 {
-			return RefusedExpired, e.Error()
+			return reason.Expired, e.Error()
 		}
-		return RefusedEvicted, e.Error()
+		return reason.Evicted, e.Error()
 	}
 	if errors.Is(err, pki.ErrStranger) {
-		return RefusedNotMember, err.Error()
+		return reason.NotMember, err.Error()
 	}
 	s, ok := status.FromError(err)
 	if !ok {
-		return NoRefusal, ""
+		return "", ""
 	}
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetDomain() == domain {
-			return Refusal(info.GetReason()), cmp.Or(info.GetMetadata()[detailKey], s.Message())
+			return reason.Code(info.GetReason()), cmp.Or(info.GetMetadata()[detailKey], s.Message())
 		}
 	}
 	// gRPC reduces some errors of a handshake to their text.
-	code, detail := reason.OfRefusal(s.Message())
-	return Refusal(code), detail
+	return reason.OfRefusal(s.Message())
 }
 
 // IsNotMember reports whether a call failed because one node does not accept the other as a member.
 func IsNotMember(err error) bool {
 	why, _ := RefusalOf(err)
-	return why != NoRefusal
+	return why != ""
 }

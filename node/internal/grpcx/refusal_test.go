@@ -10,12 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // The reason and detail of a refusal come from its cause, even if the message suggests another reason or a second node
 // passes the refusal on.
 func TestReasonDoesNotDependOnWording(t *testing.T) {
-	for want, cause := range map[Refusal]error{
+	for want, cause := range map[reason.Code]error{
 		"EVICTED":            &pki.Eviction{Founder: true},
 		"MEMBERSHIP_EXPIRED": &pki.Eviction{Ended: 1},
 		"NOT_MEMBER":         pki.ErrStranger,
@@ -24,8 +25,8 @@ func TestReasonDoesNotDependOnWording(t *testing.T) {
 			received := RefusalStatus(codes.PermissionDenied, message, cause)
 			relayed := RefusalStatus(codes.Unavailable, message, fmt.Errorf("ping: %w", received))
 			for _, err := range []error{cause, received, relayed} {
-				if reason, detail := RefusalOf(err); reason != want || detail != cause.Error() {
-					t.Errorf("Of(%v) = %q, %q; want %q, %q", err, reason, detail, want, cause)
+				if code, detail := RefusalOf(err); code != want || detail != cause.Error() {
+					t.Errorf("Of(%v) = %q, %q; want %q, %q", err, code, detail, want, cause)
 				}
 			}
 		}
@@ -36,8 +37,8 @@ func TestReasonDoesNotDependOnWording(t *testing.T) {
 func TestOtherErrorsHaveNoReason(t *testing.T) {
 	local := errors.New("no peer named not a member of this network: evicted")
 	for _, err := range []error{nil, local, RefusalStatus(codes.PermissionDenied, "evicted", local)} {
-		if reason, _ := RefusalOf(err); reason != NoRefusal {
-			t.Errorf("Of(%v) = %q", err, reason)
+		if code, _ := RefusalOf(err); code != "" {
+			t.Errorf("Of(%v) = %q", err, code)
 		}
 	}
 }
@@ -45,15 +46,15 @@ func TestOtherErrorsHaveNoReason(t *testing.T) {
 // A refusal is recognized by its text if it has no details, as when gRPC reports a failed handshake.
 func TestRefusalsWithoutDetails(t *testing.T) {
 	const prefix = "refused /g2g.gossip.v1.Gossip/Exchange: not a member of this network: "
-	for text, want := range map[string]Refusal{
-		"evicted by the founder key":                                               RefusedEvicted,
-		"evicted by g2gn1_bjm53xcy: membership ended":                              RefusedEvicted,
-		"c, which stands above it, was evicted by the founder key":                 RefusedEvicted,
-		"its membership ended at 2026-01-01 00:00:00 UTC, with its standing token": RefusedExpired,
-		"its leaf is for another network":                                          RefusedNotMember,
+	for text, want := range map[string]reason.Code{
+		"evicted by the founder key":                                               reason.Evicted,
+		"evicted by g2gn1_bjm53xcy: membership ended":                              reason.Evicted,
+		"c, which stands above it, was evicted by the founder key":                 reason.Evicted,
+		"its membership ended at 2026-01-01 00:00:00 UTC, with its standing token": reason.Expired,
+		"its leaf is for another network":                                          reason.NotMember,
 	} {
-		if reason, detail := RefusalOf(status.Error(codes.PermissionDenied, prefix+text)); reason != want || detail != text {
-			t.Errorf("%s: got %q, %q; want %q", text, reason, detail, want)
+		if code, detail := RefusalOf(status.Error(codes.PermissionDenied, prefix+text)); code != want || detail != text {
+			t.Errorf("%s: got %q, %q; want %q", text, code, detail, want)
 		}
 	}
 }

@@ -146,9 +146,9 @@ func (d *Dialer) Describe(p *core.Snapshot) {
 func remedyFor(err error) remedy {
 	// gRPC keeps only the text of errors from the socket and from crypto/tls.
 	switch refused, _ := grpcx.RefusalOf(err); {
-	case refused == grpcx.RefusedEvicted:
+	case refused == reason.Evicted:
 		return remedyEvicted
-	case refused == grpcx.RefusedExpired:
+	case refused == reason.Expired:
 		return remedyExpired
 	case errors.Is(err, pki.ErrValidity):
 		return remedyValidity

@@ -253,7 +253,7 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 
 // dialFailure turns the status of a tunnel into one of the errors that package node documents.
 func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
-	text := core.PlainError(err)
+	text := base.PlainError(err)
 	_, noRoute := reason.Match(reason.NoMethodFormat, text)
 	if args, ok := reason.Match(reason.ForwardFormat, text); ok { // the program has no forward
 		text = strings.Join(args, ": ")

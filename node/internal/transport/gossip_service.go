@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // ErrBusy means that the node's inbox is full. Nothing was changed, and the caller may retry later.
@@ -239,8 +240,8 @@ func Rejected(err error) (why string, rejected bool) {
 	if status.Code(err) != codes.PermissionDenied {
 		return "", false
 	}
-	reason, why := grpcx.RefusalOf(err)
-	return why, reason == grpcx.RefusedEvicted || reason == grpcx.RefusedExpired
+	code, why := grpcx.RefusalOf(err)
+	return why, code == reason.Evicted || code == reason.Expired
 }
 
 // Unreached reports whether a call failed for lack of a connection.

@@ -30,7 +30,7 @@ func (u *Upstream) Failure() *[]health.Check { return u.failure.Load() }
 func (u *Upstream) causeOf(a *inflight.Attempt, err error) health.Cause {
 	refused, _ := grpcx.RefusalOf(err)
 	switch code, unsent := status.Code(err), a.Unsent(); {
-	case refused != grpcx.NoRefusal, code == codes.Unavailable && !a.Heard():
+	case refused != "", code == codes.Unavailable && !a.Heard():
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
