@@ -68,7 +68,7 @@ func (l *layout) checkEnvelope(body []record) error {
 	}
 	for c, cell := range body[0].cells {
 		if listOfRecords().MatchString(cell) && strings.ContainsAny(cell, "0123456789") {
-			return &Refusal{fmt.Sprintf("column %s holds records inside nested JSON", l.title(c)), l.jqHint(c, "[]")}
+			return &Refusal{fmt.Sprintf("column %s holds records inside nested JSON", l.title(c)), nestedHint}
 		}
 	}
 	return nil

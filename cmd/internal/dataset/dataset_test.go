@@ -203,7 +203,7 @@ func TestReadRefuses(t *testing.T) {
 		"PK\x03\x04....":              {want: "spreadsheets and ZIP archives are not supported"},
 		`{"a":[1],"b":[2]}`:           {want: "columns 1 (a) and 2 (b) both contain vectors"},
 		`{"data":[{"v":[1]}]}`:        {want: "column 1 (data) holds records inside nested JSON"},
-		`{"x":{"0":0.5},"y":{"0":1}}`: {want: "the input is a single JSON object with 2 similar values, which may be samples or columns"},
+		`{"x":{"0":0.5},"y":{"0":1}}`: {want: "the input is a single JSON object, and none of its values is a number or a vector"},
 	} {
 		var refusal *Refusal
 		if got, _, err := read(text, c.options); !errors.As(err, &refusal) || err.Error() != c.want || got != nil {

@@ -31,7 +31,6 @@ type layout struct {
 	counted       bool    // a word2vec header declares the number of rows and the dimension
 	declared      int64   // rows, according to that header
 	json          bool
-	inArray       bool // the JSON records are elements of an array
 	oneObject     bool // the whole input is a single JSON object
 
 	texts []string // the last result of split, whose memory the next call reuses
@@ -47,7 +46,6 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 		v.closed = true // the keys seen so far are the columns
 		v.selected = o.Columns != ""
 		l.json = true
-		l.inArray = v.inArray
 		l.oneObject = len(first) == 1 && !v.inArray && v.names != nil
 		l.names = v.names
 		l.width = max(l.width, len(v.names))
@@ -78,10 +76,7 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 		err = l.checkVectorLength(body)
 	}
 	if err == nil && len(l.columns) == 0 {
-		err = noNumbers(first)
-	}
-	if err != nil && o.Columns == "" {
-		err = l.explainKeyed(body, err)
+		err = l.noNumbers(first)
 	}
 	if err != nil {
 		return l, err
@@ -296,7 +291,7 @@ func isPackedValue(cell string) bool {
 		return true
 	}
 	// Otherwise only its syntax shows a vector: JSON, or a call such as tensor([0.5]).
-	isJSON := p.filter != ""
+	isJSON := p.path != ""
 	isCall := p.fractions && callPrefix().MatchString(cell)
 	return p.length > 0 && (isJSON || isCall)
 }
@@ -389,16 +384,9 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 		}
 	}
 
-	// Several lists may be the parts of one wrapping JSON object, for which there is a more helpful
-	// error.
-	if len(vectors) > 1 && chosen == nil && axisName().MatchString(snakeCase(l.name(vectors[0]))) {
-		if err := l.checkEnvelope(body); err != nil {
-			return nil, err
-		}
-	}
 	choseVectorAndNumbers := chosen != nil && len(vectors) == 1 && len(numeric) > 0
 	if len(vectors) > 1 || choseVectorAndNumbers {
-		return nil, &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), l.severalVectorsHint()}
+		return nil, l.refuseTwoVectors(vectors[0], append(vectors, numeric...)[1])
 	}
 
 	l.columns = numeric
@@ -406,6 +394,16 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 		l.selectVector(vectors[0], numeric)
 	}
 	return candidates, nil
+}
+
+// refuseTwoVectors returns the refusal for two columns that could each be the samples. A single object may instead be a
+// dictionary of samples, of which --columns would load only one.
+func (l *layout) refuseTwoVectors(a, b int) *Refusal {
+	hint := "choose one with --columns"
+	if l.oneObject {
+		hint = objectHint + "; to load one vector as the only sample, choose it with --columns"
+	}
+	return &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(a), l.title(b)), hint}
 }
 
 // orAll returns the chosen columns, or all columns if chosen is nil.
@@ -539,15 +537,21 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 }
 
 // noNumbers returns the error that explains why no column holds samples.
-func noNumbers(first []record) error {
+func (l *layout) noNumbers(first []record) error {
 	if len(first) == 0 {
 		return &Refusal{"the input is empty", ""}
 	}
 	if first[0].problem != "" {
 		return &Refusal{Fault{Line: first[0].line, Why: first[0].problem}.String(), ""}
 	}
+	if l.oneObject {
+		return &Refusal{"the input is a single JSON object, and none of its values is a number or a vector", objectHint}
+	}
 	begin := quoted(strings.Join(first[0].cells, " "))
-	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "check that the input has rows of numbers, or specify the column separator, for example --sep ';'"}
+	return &Refusal{
+		fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin),
+		"check that the input has rows of numbers, or specify the column separator, for example --sep ';'",
+	}
 }
 
 // columns formats a number of columns for a message.

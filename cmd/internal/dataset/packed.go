@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/store"
@@ -19,7 +20,7 @@ type packing struct {
 	fractions bool     // some value is not an integer
 	readable  bool     // unpack can extract the values
 	keys      []string // object keys that lead to a readable nested vector
-	filter    string   // jq path from the cell to the vectors, if the cell is JSON
+	path      string   // from a JSON cell to the vectors: a quoted key for each object, and [] for each array
 }
 
 const (
@@ -45,8 +46,6 @@ var (
 	// encoded matches Base64, hexadecimal and Python bytes literals.
 	encoded    = lazyRegexp(`^([A-Za-z0-9+/]{16,}={0,2}|[A-Za-z0-9+/]{6,}={1,2}|\\x[0-9a-f]{8,}|b['"].*\\x.*)$`)
 	vectorName = lazyRegexp(`(^|_)(embeddings?|vectors?|vec|emb|features)$`)
-	identifier = lazyRegexp(`^[A-Za-z_]\w*$`)
-	quotable   = lazyRegexp(`^[\pL\d_ .:/-]+$`)
 )
 
 func hasFraction(text string) bool { return strings.ContainsAny(text, ".eE") }
@@ -159,8 +158,8 @@ func inspectJSON(value any) (best packing) {
 	found := map[string]packing{}
 	findVectors(value, packing{readable: true}, 0, found)
 	maps.DeleteFunc(found, func(_ string, p packing) bool { return p.length < 2 })
-	for _, filter := range slices.Sorted(maps.Keys(found)) {
-		if p := found[filter]; p.outranks(best) {
+	for _, path := range slices.Sorted(maps.Keys(found)) {
+		if p := found[path]; p.outranks(best) {
 			best = p
 		}
 	}
@@ -176,7 +175,7 @@ func (p packing) outranks(other packing) bool {
 	return p.length > other.length
 }
 
-// findVectors records the vectors within a JSON value in found, by their jq path. The at argument holds
+// findVectors records the vectors within a JSON value in found, by their path. The at argument holds
 // the path and keys that lead to the value, and depth is how deeply the value is nested.
 func findVectors(value any, at packing, depth int, found map[string]packing) {
 	if depth > maxNesting {
@@ -192,12 +191,12 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			x, ok = float64(parsed), err == nil
 		}
 		if ok {
-			soFar := found[at.filter]
+			soFar := found[at.path]
 			p := at
 			p.length = soFar.length + 1
 			p.fractions = soFar.fractions || x != float64(int64(x))
 			p.readable = p.readable && readable
-			found[at.filter] = p
+			found[at.path] = p
 		}
 	}
 
@@ -208,10 +207,10 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			at.length = p.length
 			at.fractions = p.fractions
 			at.readable = at.readable && isVector(value)
-			found[at.filter] = at
+			found[at.path] = at
 		}
 	case []any:
-		inner := packing{filter: at.filter + "[]"}
+		inner := packing{path: at.path + "[]"}
 		for _, element := range value {
 			add(element, true)
 			findVectors(element, inner, depth+1, found)
@@ -221,22 +220,10 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			if isWhole(key) { // a typed array from JavaScript, or a sparse vector
 				add(element, false)
 			}
-			inner := packing{readable: at.readable, keys: append(slices.Clip(at.keys), key), filter: at.filter + jqKey(key)}
+			inner := packing{readable: at.readable, keys: append(slices.Clip(at.keys), key), path: at.path + strconv.Quote(key)}
 			findVectors(element, inner, depth+1, found)
 		}
 	}
-}
-
-// jqKey returns the jq filter for a key. Hints suggest it as a shell command, so a key that could
-// end the quotation is replaced with a placeholder.
-func jqKey(key string) string {
-	switch {
-	case len(key) > maxQuoted || !quotable().MatchString(key):
-		return ".KEY"
-	case identifier().MatchString(key):
-		return "." + key
-	}
-	return `."` + key + `"`
 }
 
 // unpack returns the values of a cell that is packed like p.
@@ -290,7 +277,7 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 		// Fractions under a name like "embedding", in JSON or in a plain list are certainly a vector, even if
 		// most records have an error message or nothing instead.
 		if p.fractions && !certain {
-			certain = namedLikeVector || p.filter != "" || (p.length > 2 && isVector(cell))
+			certain = namedLikeVector || p.path != "" || (p.length > 2 && isVector(cell))
 		}
 		if packed > 1 && p.length != found.length {
 			found.ragged = true
@@ -347,18 +334,12 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 		}
 	}
 
-	if err := l.checkNestedKeyed(body, best.column); err != nil {
-		return err
+	if l.json && len(body) == 1 && len(candidates) > 1 {
+		return &Refusal{"the input is a single JSON object that holds several vectors", objectHint}
 	}
 
 	outweighsColumns := best.fractions && best.length > len(l.columns)
 	obvious := len(l.columns) == 0 || outweighsColumns
-	if l.json && len(body) == 1 && len(candidates) > 1 && !strings.Contains(best.filter, "[]") {
-		return &Refusal{
-			"the input is a single JSON object that holds several vectors",
-			"write one record per sample, for example with to_json(orient='records') in pandas",
-		}
-	}
 	if len(candidates) > 1 || !best.readable || !obvious {
 		return l.refuseCandidate(best)
 	}
@@ -377,11 +358,11 @@ func (l *layout) checkRivals(body []record, candidates []candidate) error {
 	chosen, _ := l.candidateIn(body, l.columns[0]) // already known to hold vectors
 	for _, c := range candidates {
 		rival := c.outranks(chosen.packing) && (c.fractions || !c.ragged)
-		named := vectorName().MatchString(snakeCase(l.name(c.column) + c.filter))
+		named := vectorName().MatchString(snakeCase(l.name(c.column) + c.path))
 		chosenNamed := vectorName().MatchString(snakeCase(l.name(chosen.column)))
 		betterNamed := named && !chosenNamed
 		switch {
-		case rival && betterNamed, !chosen.fractions && (rival || c.filter == "[]"):
+		case rival && betterNamed, !chosen.fractions && (rival || c.path == "[]"):
 			return l.refuseCandidate(c)
 		case rival:
 			l.noteSkipped(c, named == chosenNamed)
@@ -410,30 +391,12 @@ func (l *layout) refuseCandidate(c candidate) *Refusal {
 	case c.readable:
 		why = fmt.Sprintf("cannot tell whether to load the vectors in column %s or other columns", l.title(c.column))
 		hint = fmt.Sprintf("use --columns %d to load these vectors", c.column+1)
-	case c.filter != "" && l.json && l.names != nil:
+	case c.path != "" && l.json && l.names != nil:
 		why = fmt.Sprintf("column %s holds vectors inside nested JSON", l.title(c.column))
-		return &Refusal{why, l.jqHint(c.column, c.filter)}
+		return &Refusal{why, nestedHint}
 	}
 	if len(l.columns) > 0 {
 		hint += "; to load the other numbers instead, use --columns " + ranges(l.columns)
 	}
 	return &Refusal{why, hint}
-}
-
-// jqHint returns a hint with the jq command that extracts the samples. The filter is their path within
-// the column.
-func (l *layout) jqHint(column int, filter string) string {
-	filter = jqKey(l.name(column)) + rowsOf(filter)
-	if l.inArray {
-		filter = ".[]" + filter
-	}
-	return fmt.Sprintf("extract them first: jq -c '%s' FILE | g2g data load -", filter)
-}
-
-// rowsOf shortens a jq path to vectors within rows so that it selects the rows, which can hold other values beside their vector.
-func rowsOf(filter string) string {
-	if strings.HasSuffix(filter, "[][]") {
-		return strings.TrimSuffix(filter, "[]")
-	}
-	return filter
 }

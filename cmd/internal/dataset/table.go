@@ -64,6 +64,8 @@ func (t *table) peek(i int) bool {
 		case err != nil && !errors.Is(err, io.EOF):
 			t.err = fmt.Errorf("read data: %w", err)
 		case len(line) > 0:
+			// Joined files, and those written a row at a time, have byte order marks after the first line too.
+			line = bytes.TrimLeft(line, "\ufeff")
 			t.ahead = append(t.ahead, string(bytes.TrimSuffix(line, []byte("\n"))))
 			t.cut = err != nil // io.EOF came before a line break
 		}

@@ -16,6 +16,14 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
+// These hints are for JSON whose samples lie below its records. A single object whose values are alike can be a dictionary
+// from key to sample, or the columns of a pandas table, which is why neither is loaded.
+const (
+	nestedHint = "extract the samples first: jq -c '.data[]' FILE | g2g data load -, with their path in place of .data[]"
+	objectHint = nestedHint + ", or .[] if each value is a sample; " +
+		"if each is a column, write one record per sample, for example with to_json(orient='records') in pandas"
+)
+
 // values is the source for JSON. Its records are arrays or objects, either in sequence or within an
 // array. The keys of objects name the columns.
 type values struct {
@@ -162,8 +170,7 @@ func (v *values) value(first byte) (text []byte, problem string, err error) {
 
 		v.raw = append(v.raw, c)
 		if len(v.raw) > MaxRecord {
-			return nil, "", recordTooLong(startLine,
-				keyedHint(".[]")+"; if one key, such as data, holds all of them, use '.data[]' instead")
+			return nil, "", recordTooLong(startLine, objectHint)
 		}
 	}
 	return v.raw, "", nil
