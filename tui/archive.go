@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const (
@@ -37,7 +38,7 @@ type packedSnapshot struct {
 // are too old, and thins the archive if that is too large.
 func (a *archive) add(s *adminpb.Snapshot) {
 	n := len(a.snapshots)
-	if n > 0 && millis(s.GetTimeMs()-a.snapshots[n-1].ms) < max(a.every, 1) {
+	if n > 0 && health.Millis(s.GetTimeMs()-a.snapshots[n-1].ms) < max(a.every, 1) {
 		return
 	}
 	packed, err := proto.Marshal(stripPeers(s))
@@ -46,7 +47,7 @@ func (a *archive) add(s *adminpb.Snapshot) {
 	}
 	a.snapshots = append(a.snapshots, packedSnapshot{s.GetTimeMs(), packed})
 	a.size += len(packed)
-	for !a.all && millis(s.GetTimeMs()-a.snapshots[0].ms) > rewindTime {
+	for !a.all && health.Millis(s.GetTimeMs()-a.snapshots[0].ms) > rewindTime {
 		a.size -= len(a.snapshots[0].packed)
 		a.snapshots = a.snapshots[1:]
 	}
@@ -57,7 +58,7 @@ func (a *archive) add(s *adminpb.Snapshot) {
 
 // thin drops every other snapshot, and at least doubles the minimum time between future ones.
 func (a *archive) thin() {
-	covered := millis(a.snapshots[len(a.snapshots)-1].ms - a.snapshots[0].ms)
+	covered := health.Millis(a.snapshots[len(a.snapshots)-1].ms - a.snapshots[0].ms)
 	a.every = max(2*a.every, 2*covered/time.Duration(len(a.snapshots)))
 	kept := make([]packedSnapshot, 0, len(a.snapshots))
 	a.size = 0
@@ -137,7 +138,7 @@ func (m *model) forward() {
 // show displays an earlier snapshot on the paused screen, with the events up to it.
 func (m *model) show(f packedSnapshot) {
 	m.snap = newSnapshot(f.unpack(m.latest))
-	m.ui.rewound = max(1, millis(m.latest.GetTimeMs()-f.ms)) // 0 would mean that the screen is not rewound
+	m.ui.rewound = max(1, health.Millis(m.latest.GetTimeMs()-f.ms)) // 0 would mean that the screen is not rewound
 	m.events = slices.DeleteFunc(slices.Clone(m.allEvents), func(e *adminpb.Event) bool { return e.GetTimeMs() > f.ms })
 	m.past = m.fullHistory
 	if m.ui.rewound > rewindTime-time.Minute { // only the archive reaches back this far
@@ -149,7 +150,7 @@ func (m *model) show(f packedSnapshot) {
 func (a *archive) before(ms int64, newer *snapshot) *history {
 	h := newHistory()
 	for _, f := range a.snapshots {
-		if f.ms <= ms && millis(ms-f.ms) <= time.Minute {
+		if f.ms <= ms && health.Millis(ms-f.ms) <= time.Minute {
 			h.add(f.unpack(newer))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // Rewinding shows the earlier screens. Stepping forward to the end shows the snapshots that arrived in the meantime.
@@ -78,7 +79,7 @@ func TestArchiveIsBounded(t *testing.T) {
 			t.Fatalf("the archive holds %d bytes, want at most an eighth more than %d", a.size, maxArchiveBytes)
 		}
 	}
-	if span := millis(s.TimeMs - a.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
+	if span := health.Millis(s.TimeMs - a.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
 		t.Errorf("the archive covers the last %s, want about %s", span, rewindTime)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // expiriesOf returns the known certificate expiries, earliest first, of this node and of the peers
@@ -44,7 +45,7 @@ func drawCerts(a area, s *scene) {
 		timeline = time.Duration(math.Ceil(longest.Hours())) * time.Hour
 	}
 
-	label := " " + span(timeline)
+	label := " " + health.ShortSpan(timeline)
 	from := in.put(0, 1, dim, "now ")
 	cols := in.w - 4 - width(label)
 	if cols < 4 {
@@ -78,7 +79,7 @@ func expiryOf(name string, cert *adminpb.Leaf, nowMs int64) certExpiry {
 	if cert.GetNotAfter() == 0 {
 		return certExpiry{name: name}
 	}
-	left := millis(secondsToMillis(cert.GetNotAfter()) - nowMs)
+	left := health.Millis(secondsToMillis(cert.GetNotAfter()) - nowMs)
 	life := lifeOf(cert)
 	expiry := certExpiry{name: name, left: left, known: true}
 	switch {
@@ -97,7 +98,7 @@ func lifeOf(l *adminpb.Leaf) time.Duration {
 	if begin <= 0 || begin >= l.GetNotAfter() {
 		return 0
 	}
-	return millis(min(l.GetNotAfter()-begin, maxMillis/1000) * 1000)
+	return health.Millis(min(l.GetNotAfter()-begin, health.MaxMillis/1000) * 1000)
 }
 
 // text formats the remaining time, followed by "!" if the certificate expires soon.
@@ -108,7 +109,7 @@ func (e certExpiry) text() string {
 	case e.left <= 0:
 		return "expired"
 	case e.style != plain: // expiryOf colors a certificate in the last quarter of its lifetime
-		return span(e.left) + "!"
+		return health.ShortSpan(e.left) + "!"
 	}
-	return span(e.left)
+	return health.ShortSpan(e.left)
 }

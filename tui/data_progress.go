@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // percentReceived returns the share of the expected samples that this node has. It returns "" if the node has them all.
@@ -37,22 +38,11 @@ func progressText(self *adminpb.Self) string {
 
 // replicationText formats the replication rates and the number of samples from peers.
 func replicationText(self *adminpb.Self) string {
-	text := fmt.Sprintf("in %s, out %s", rate(self.GetTakeRate()), rate(self.GetGiveRate()))
+	text := fmt.Sprintf("in %s, out %s", health.ByteRate(self.GetTakeRate()), health.ByteRate(self.GetGiveRate()))
 	if n := self.GetSignature().GetCount(); n > 0 {
 		text += fmt.Sprintf("; %s of %s samples from peers", thousands(self.GetDataReceived()), thousands(n))
 	}
 	return text
-}
-
-// rate formats bytes per second.
-func rate(n uint64) string {
-	switch {
-	case n < 1000:
-		return fmt.Sprintf("%d B/s", n)
-	case n < 1_000_000:
-		return fmt.Sprintf("%.0f kB/s", float64(n)/1e3)
-	}
-	return fmt.Sprintf("%.1f MB/s", float64(min(n, 1e15))/1e6)
 }
 
 // thousands abbreviates a count with k or M.

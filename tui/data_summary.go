@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // dataVerdict says how this node's data compare with those of its peers. It returns nil if no data are in use.
@@ -97,7 +98,7 @@ func differsVerdict(s *scene) phrase {
 	if len(peers) == 1 {
 		from = " from " + somePeers(peers, 1)
 	} else if len(peers) > 1 {
-		from = " from " + count(len(peers), "peer")
+		from = " from " + health.Count(len(peers), "peer")
 	}
 	st := s.dataStyle(bold | warn)
 	label := word{plain, "data "}

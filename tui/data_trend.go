@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A trend is the direction in which divergence is moving.
@@ -89,7 +90,7 @@ func (s *scene) converging() bool {
 		return true
 	}
 	if len(differing) == 0 { // the peer is not listed, so only the node's own age is known
-		return millis(self.GetUptimeMs()) < catchUpTime
+		return health.Millis(self.GetUptimeMs()) < catchUpTime
 	}
 	return !slices.ContainsFunc(differing, s.hasDifferedForLong)
 }
@@ -100,7 +101,7 @@ func (s *scene) syncing(divergence float64) bool { return !math.IsNaN(divergence
 
 // hasDifferedForLong reports whether a peer has been known for catchUpTime, and has differed in every snapshot of that time.
 func (s *scene) hasDifferedForLong(peer *adminpb.Peer) bool {
-	knownFor := millis(min(s.snap.GetSelf().GetUptimeMs(), s.snap.GetTimeMs()-peer.GetFirstSeenMs()))
+	knownFor := health.Millis(min(s.snap.GetSelf().GetUptimeMs(), s.snap.GetTimeMs()-peer.GetFirstSeenMs()))
 	recent := s.past.window(peer.GetId(), undisputed, s.slot(), int(catchUpTime/step))
 	return knownFor >= catchUpTime && len(finite(recent)) == 0
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // keptEvents is the number of recent events that the dashboard keeps.
@@ -85,7 +86,7 @@ func kinds(events []*adminpb.Event) []string {
 // drawEvents lists events, newest first. If peer is an ID, it lists only that peer's events.
 func drawEvents(a area, s *scene, framed bool, title, peer string) {
 	events := s.visibleEvents(peer)
-	right := []word{{dim, count(len(events), "event")}}
+	right := []word{{dim, health.Count(len(events), "event")}}
 	if peer == "" {
 		right = append(right, eventFilters(s, events)...)
 	}

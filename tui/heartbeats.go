@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // heartbeatStrip renders a peer's heartbeats of the last minute in n cells: a block where they
@@ -83,7 +84,7 @@ func downReason(p *adminpb.Peer, w int) string {
 	why, known := downReasons[markOf(p).word]
 	switch v := p.GetVerdict(); {
 	case v.GetResumed() && v.GetHoldMs() > 0:
-		hold := span(millis(v.GetHoldMs()))
+		hold := health.ShortSpan(health.Millis(v.GetHoldMs()))
 		why = [2]string{"running; held dead " + hold, "for " + hold + " more"}
 	case v.GetResumed():
 		why = [2]string{"running again", "running"}
@@ -119,5 +120,5 @@ func drawBar(a area, s *scene, p *adminpb.Peer) {
 	if st == good {
 		st = dim
 	}
-	a.right(a.w, 0, st, span(millis(limit)))
+	a.right(a.w, 0, st, health.ShortSpan(health.Millis(limit)))
 }

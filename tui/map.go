@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A chart is the layout of the map. A stop is a peer of the query order that fits on the map.
@@ -273,7 +274,7 @@ func (c *chart) drawFooter(orderLength int) {
 	y := c.footerRow()
 	nextFreeX := 0
 	for i := range c.stops {
-		text := ordinal(i + 1)
+		text := health.Ordinal(i + 1)
 		if x := c.at[i]; x >= nextFreeX && x+width(text) < c.skipped {
 			nextFreeX = c.a.put(x, y, dim, text) + 1
 		}

@@ -185,7 +185,7 @@ func (m *model) addSnapshot(s *adminpb.Snapshot) {
 	}
 	if m.snap != nil {
 		snap.previousStats = m.snap.GetSelf().GetServiceStats()
-		snap.sincePrevious = millis(s.GetTimeMs() - m.snap.GetTimeMs())
+		snap.sincePrevious = health.Millis(s.GetTimeMs() - m.snap.GetTimeMs())
 	}
 	m.snap = snap
 	m.keepCursorInTable()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // spans lists the zoom levels of a peer's charts, in samples.
@@ -92,10 +93,10 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
 	self := s.snap.GetSelf()
 	title := "Signature staleness"
-	stats := fmt.Sprintf("%s: mean age %s, sd %s", count(int(self.GetLimitN()), "node"),
-		span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
+	stats := fmt.Sprintf("%s: mean age %s, sd %s", health.Count(int(self.GetLimitN()), "node"),
+		health.ShortSpan(floatMillis(self.GetMeanMs())), health.ShortSpan(floatMillis(self.GetSdMs())))
 	if p.GetOwnMs() > 0 {
-		stats = "interval " + span(millis(p.GetOwnMs())) + "; " + stats
+		stats = "interval " + health.ShortSpan(health.Millis(p.GetOwnMs())) + "; " + stats
 	}
 	if width(title+stats)+titlePadding > a.w {
 		title = "Staleness"
@@ -105,7 +106,7 @@ func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
 
 // spanWords returns the time span of the charts, for the border of a chart's panel.
 func spanWords(s *scene) []word {
-	return []word{{dim, span(time.Duration(spans[s.ui.chartZoom])*step) + ", +/- to zoom"}}
+	return []word{{dim, health.ShortSpan(time.Duration(spans[s.ui.chartZoom])*step) + ", +/- to zoom"}}
 }
 
 // floatMillis converts fractional milliseconds to a duration.
@@ -123,7 +124,7 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 		return
 	}
 	limit := s.snap.limitOf(p)
-	x := a.put(0, 0, ageStyle(p)|bold, pad(span(millis(p.GetAgeMs())), 7))
+	x := a.put(0, 0, ageStyle(p)|bold, pad(health.ShortSpan(health.Millis(p.GetAgeMs())), 7))
 	if limit <= 0 {
 		a.put(x, 0, dim, "no threshold yet")
 	} else {
@@ -139,7 +140,7 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 	}
 	if a.h >= 4 {
 		plot(a.at(0, 1, a.w, a.h-1), s.past.window(p.GetId(), ages, s.slot(), spans[s.ui.chartZoom]), float64(limit),
-			func(ms float64) string { return span(floatMillis(ms)) })
+			func(ms float64) string { return health.ShortSpan(floatMillis(ms)) })
 	}
 }
 

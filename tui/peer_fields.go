@@ -163,12 +163,12 @@ func admittedMs(p *adminpb.Peer) int64 {
 }
 
 // secondsToMillis converts Unix seconds to Unix milliseconds, clamped to the valid range.
-func secondsToMillis(s int64) int64 { return min(max(s, 0), maxMillis/1000) * 1000 }
+func secondsToMillis(s int64) int64 { return min(max(s, 0), health.MaxMillis/1000) * 1000 }
 
 // ago formats the time from ms to the snapshot.
 func (s *scene) ago(ms int64) string {
 	if ms == 0 {
 		return "never"
 	}
-	return seconds(millis(s.snap.GetTimeMs()-ms)) + " ago"
+	return seconds(health.Millis(s.snap.GetTimeMs()-ms)) + " ago"
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // blocks are the cells of a chart, by how many eighths of them are filled.
@@ -62,6 +64,6 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 	}
 
 	a.put(axisWidth-1, rows, faint, "└"+strings.Repeat("─", cols))
-	a.put(axisWidth, rows, dim, "-"+span(time.Duration(len(samples))*step)+" ")
+	a.put(axisWidth, rows, dim, "-"+health.ShortSpan(time.Duration(len(samples))*step)+" ")
 	a.right(axisWidth+cols, rows, dim, " now")
 }

@@ -56,7 +56,7 @@ func problemOf(peers []*adminpb.Peer) problem {
 	if v := peers[0].GetVerdict(); v.GetResumed() {
 		result.texts[0] += " dead, but running again"
 	} else if stateRank(peers[0]) < rankUnreachable {
-		result.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
+		result.texts[0] += " " + seconds(health.Millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
 	}
 	return result
 }
@@ -76,7 +76,7 @@ func hasSingleCause(l health.Loss) bool { return l.Majority || l.Region() }
 // lossProblem describes a loss as a possible partition if it is a majority, and otherwise as the failure of a region.
 func lossProblem(l health.Loss) problem {
 	n := len(l.Peers)
-	since := seconds(millis(l.Peers[0].GetAgeMs() - l.Peers[0].GetDelayMs()))
+	since := seconds(health.Millis(l.Peers[0].GetAgeMs() - l.Peers[0].GetDelayMs()))
 	if l.Majority {
 		share := fmt.Sprintf("%d of %d silent", n, l.Known)
 		who := ""

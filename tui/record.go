@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // maxRecord limits a line of a recording, in bytes. Any admin API message fits as JSON.
@@ -233,7 +234,7 @@ func (r *Recording) play(send func(any), wait func(time.Duration) bool) {
 	playing := true
 	err := r.read(1, func(msg any) bool {
 		if snapshot, ok := msg.(snapshotMsg); ok {
-			playing = previousMs == 0 || wait(min(max(millis(snapshot.snapshot.GetTimeMs()-previousMs), 0), longestPause))
+			playing = previousMs == 0 || wait(min(max(health.Millis(snapshot.snapshot.GetTimeMs()-previousMs), 0), longestPause))
 			if !playing {
 				return false
 			}

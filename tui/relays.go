@@ -74,14 +74,14 @@ func (p *snapshot) relayFields() (fields []field) {
 		text := r.name + " for " + someOf(r.members, 3)
 		switch {
 		case r.own.GetThrottled():
-			st, text = warn, text+", throttled to "+rate(r.own.GetLimit())
+			st, text = warn, text+", throttled to "+health.ByteRate(r.own.GetLimit())
 		case len(r.throttled) > 0:
 			st, text = warn, text+", throttled"
 		case r.own != nil:
-			text += ", " + rate(r.own.GetRate())
+			text += ", " + health.ByteRate(r.own.GetRate())
 		}
 		if more := len(p.relays) - 2; i == 1 && more > 0 {
-			text += "; " + count(more, "more relay")
+			text += "; " + health.Count(more, "more relay")
 		}
 		fields = append(fields, textField("relay", st, text))
 	}

@@ -73,7 +73,7 @@ func (svc *service) localUse() string {
 }
 
 // callsLeft counts the calls that a draining route still serves.
-func (svc *service) callsLeft() string { return count(svc.stats.serving, "call") + " left" }
+func (svc *service) callsLeft() string { return health.Count(svc.stats.serving, "call") + " left" }
 
 // callRate formats the calls per second since the previous snapshot.
 func (p *snapshot) callRate(svc *service) string {
@@ -233,22 +233,22 @@ func (p provider) loadCells(callsCell word) []word {
 		return []word{callsCell, unknown, unknown, unknown}
 	}
 	response := latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))
-	return []word{{bold, percent(p.load.GetShare())}, {plain, response}, rateCell(p.load.GetFailureRate()), rateCell(p.load.GetErrorRate())}
+	return []word{{bold, health.Percent(p.load.GetShare())}, {plain, response}, rateCell(p.load.GetFailureRate()), rateCell(p.load.GetErrorRate())}
 }
 
 // rateCell formats a fraction of calls that went wrong, and highlights it from 1%.
 func rateCell(rate float64) word {
 	if rate >= 0.01 {
-		return word{warn, percent(rate)}
+		return word{warn, health.Percent(rate)}
 	}
-	return word{plain, percent(rate)}
+	return word{plain, health.Percent(rate)}
 }
 
 // balancerFields says why calls overflow and, if there is a choice, whose figures the table shows.
 func (svc *service) balancerFields() (fields []field) {
 	b := svc.balancer
 	if b.GetOverflow() > 0 {
-		fields = append(fields, textField("overflow", warn, percent(b.GetOverflow())+" of calls go beyond the nearest group, which is "+b.GetOverflowCause()))
+		fields = append(fields, textField("overflow", warn, health.Percent(b.GetOverflow())+" of calls go beyond the nearest group, which is "+b.GetOverflowCause()))
 	}
 	if b.GetOthers() > 0 {
 		fields = append(fields, textField("balancer", plain, fmt.Sprintf("%s, pick %s (1 of %d)", b.GetService(), b.GetPick(), b.GetOthers()+1)))
@@ -305,7 +305,7 @@ func (svc *service) ruleFields() (fields []field) {
 		fields = append(fields, svc.routeField())
 	}
 	for _, f := range svc.forwards {
-		text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
+		text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), health.Count(int(f.GetProviders()), "provider"))
 		if svc.isWildcard() {
 			text = fmt.Sprintf("from %s to %s, which is any TCP service that a request names", f.GetAddress(), f.GetService())
 		}

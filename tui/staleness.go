@@ -28,7 +28,7 @@ func stalenessVerdict(s *scene) phrase {
 	return phrase{
 		say(3, word{plain, "stalest peer "}, who, word{plain, ": " + full}),
 		say(2, word{plain, "stalest peer "}, who, word{plain, ": " + brief}),
-		say(0, word{plain, "stalest "}, who, word{plain, " " + span(millis(p.GetAgeMs()))}),
+		say(0, word{plain, "stalest "}, who, word{plain, " " + health.ShortSpan(health.Millis(p.GetAgeMs()))}),
 	}
 }
 

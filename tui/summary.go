@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A word is text in one style.
@@ -59,7 +61,7 @@ func drawSummary(a area, s *scene) {
 // phrases are subdued, so that the line does not look healthy.
 func healthVerdicts(s *scene, extra ...phrase) []phrase {
 	verdicts := slices.DeleteFunc([]phrase{peersVerdict(s), waitingVerdict(s), serviceVerdict(s), relayVerdict(s), tokenVerdict(s)}, func(p phrase) bool { return p == nil })
-	long, brief := count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
+	long, brief := health.Count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
 	if len(verdicts)+len(s.snap.alerts) == 0 {
 		all := word{bold | good, "● " + long}
 		return append([]phrase{{say(9, all, word{plain, ", " + missingClients(s)}), say(5, all), say(0, word{all.style, "● " + brief})}}, extra...)
@@ -84,7 +86,7 @@ func missingClients(s *scene) string {
 			}
 		}
 		if n > 0 {
-			clauses = append(clauses, count(n, "client")+" "+state)
+			clauses = append(clauses, health.Count(n, "client")+" "+state)
 		}
 	}
 	return cmp.Or(strings.Join(clauses, ", "), "none late or dead")
@@ -213,10 +215,10 @@ func waitingVerdict(s *scene) phrase {
 
 	longest := waiting[0]
 	who := fit(cmp.Or(longest.GetName(), s.snap.named(longest.GetPeer())), 16) + andMore(len(peers)-1)
-	silent := seconds(millis(longest.GetSilentMs()))
-	full := count(sessions, "session") + " waiting " + silent + " for " + who
+	silent := seconds(health.Millis(longest.GetSilentMs()))
+	full := health.Count(sessions, "session") + " waiting " + silent + " for " + who
 	return phrase{
-		say(7, word{bold | warn, full + ", " + seconds(millis(longest.GetLeftMs())) + " left"}),
+		say(7, word{bold | warn, full + ", " + seconds(health.Millis(longest.GetLeftMs())) + " left"}),
 		say(2, word{bold | warn, full}),
 		say(1, word{bold | warn, fmt.Sprintf("%d waiting %s for %s", sessions, silent, who)}),
 		say(0, word{bold | warn, fmt.Sprintf("%d waiting", sessions)}),

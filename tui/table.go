@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A columnKind is a column of the table of peers.
@@ -91,7 +92,7 @@ var columns = [columnKinds]column{
 		return word{plain, latency(orNaN(p.P99Ms))}
 	}},
 	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
-		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
+		return word{ageStyle(p), health.ShortSpan(health.Millis(p.GetAgeMs()))}
 	}},
 	barColumn:        {title: "THRESHOLD", help: "age against the threshold, or why it is dead", left: true},
 	divergenceColumn: {title: "DATA", help: "how the peer's data compare with this node's", width: 7, left: true, cell: dataCell},

@@ -3,6 +3,8 @@ package tui
 import (
 	"fmt"
 	"strings"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // wrap breaks text into lines of at most w cells, at spaces where possible.
@@ -78,7 +80,7 @@ func drawFields(a area, fields []field) int {
 			}
 			start = end
 		}
-		lines = append(lines[:kept], field{"…", []word{{dim, count(len(lines)-kept, "more line")}}})
+		lines = append(lines[:kept], field{"…", []word{{dim, health.Count(len(lines)-kept, "more line")}}})
 	}
 	for y, f := range lines {
 		a.put(0, y, dim, f.label)
@@ -105,14 +107,4 @@ func andMore(n int) string {
 		return ""
 	}
 	return fmt.Sprintf(" +%d", n)
-}
-
-// ordinal returns 1st, 2nd and so on.
-func ordinal(n int) string {
-	suffix := "th"
-	// 11th, 12th and 13th are exceptions.
-	if last := n % 10; last >= 1 && last <= 3 && n%100/10 != 1 {
-		suffix = []string{"st", "nd", "rd"}[last-1]
-	}
-	return fmt.Sprint(n, suffix)
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // drawTitle draws the title bar, which shows what is being watched and whether the data is current.
@@ -73,7 +75,7 @@ func (s *scene) liveness(wide bool) []word {
 	case s.stale():
 		return []word{{bold | bad, "✗ NODE SILENT, last data " + seconds(s.now.Sub(s.link.updatedAt)) + " old"}}
 	}
-	return []word{{good, "● live "}, {dim, intervalText(s.ui.interval)}}
+	return []word{{good, "● live "}, {dim, health.InDays(s.ui.interval)}}
 }
 
 // downText reports the age of the data and the time of the next connection attempt.
@@ -97,11 +99,6 @@ func (s *scene) downText(wide bool) string {
 	return text + " now"
 }
 
-// intervalText formats an interval without trailing zero units.
-func intervalText(d time.Duration) string {
-	return strings.TrimSuffix(strings.TrimSuffix(d.String(), "0s"), "m0")
-}
-
 // titleRight returns the right end of the title bar: the hint if there is one, and otherwise the uptime,
 // whether actions are allowed, and the time.
 func (s *scene) titleRight(w int) []word {
@@ -111,7 +108,7 @@ func (s *scene) titleRight(w int) []word {
 	}
 	var words []word
 	if s.snap != nil && w >= 100 {
-		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
+		words = append(words, word{dim, "up " + health.Span(health.Millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
 	if s.ui.hint != "" && s.snap != nil && s.link.on == nil && s.ui.cursor != "" {
 		selected := s.snap.named(s.ui.cursor)

@@ -61,7 +61,7 @@ func (s *scene) nodeTime() time.Time { return time.UnixMilli(s.snap.GetTimeMs())
 
 // timeLeft returns the time from the snapshot to a moment in Unix seconds.
 func (s *scene) timeLeft(unix int64) time.Duration {
-	return millis(secondsToMillis(unix) - s.snap.GetTimeMs())
+	return health.Millis(secondsToMillis(unix) - s.snap.GetTimeMs())
 }
 
 // shownTokens returns the tokens, or nil while the screen is rewound, because they have no history.

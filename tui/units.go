@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // latency formats an RTT with about two significant digits.
@@ -24,52 +26,13 @@ func latency(ms float64) string {
 	return fmt.Sprintf("%.0fs", min(ms/1000, 1e6))
 }
 
-// span formats a duration in a single unit. It truncates, as events and commands do.
-func span(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "-" + span(-max(d, -math.MaxInt64)) // the lowest duration cannot be negated
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
-	case d < 3*time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
-	case d < 3*time.Hour:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	case d < 3*day:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	}
-	return fmt.Sprintf("%dd", d/day)
-}
-
-const day = 24 * time.Hour
-
-// seconds is like span without tenths, for values that update once per second.
+// seconds is like health.ShortSpan without tenths, for values that update once per second.
 func seconds(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%ds", max(0, d/time.Second))
 	}
-	return span(d)
+	return health.ShortSpan(d)
 }
-
-// uptime formats a duration in two units.
-func uptime(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", max(0, d/time.Second))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", d/time.Minute, d/time.Second%60)
-	case d < day:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d/time.Minute%60)
-	}
-	return fmt.Sprintf("%dd%02dh", d/day, d/time.Hour%24)
-}
-
-// millis converts milliseconds to a duration, clamped so that it does not overflow.
-func millis(ms int64) time.Duration {
-	return time.Duration(min(max(ms, -maxMillis), maxMillis)) * time.Millisecond
-}
-
-const maxMillis = int64(math.MaxInt64 / time.Millisecond)
 
 // divergenceText formats the divergence of two data signatures.
 func divergenceText(d float64) string {
@@ -80,14 +43,6 @@ func divergenceText(d float64) string {
 		return fmt.Sprintf("%.0f", min(d, 99999))
 	}
 	return fmt.Sprintf("%.2f", d)
-}
-
-// percent formats a fraction as a percentage. A positive fraction below 1% is "<1%", so that it does not look like zero.
-func percent(f float64) string {
-	if f > 0 && f < 0.01 {
-		return "<1%"
-	}
-	return fmt.Sprintf("%.0f%%", 100*f)
 }
 
 // fit truncates text to width w, with an ellipsis.
@@ -123,14 +78,6 @@ func prefixEnd(text string, w int) int {
 
 // pad appends spaces to text up to width w.
 func pad(text string, w int) string { return text + strings.Repeat(" ", max(0, w-width(text))) }
-
-// count formats n followed by the singular or plural of thing.
-func count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
 
 // short returns enough of an ID to distinguish it on screen. Commands accept it as a PEER prefix.
 func short(id string) string { return id[:min(len(id), 14)] }

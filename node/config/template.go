@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/text"
 )
 
 const templateHead = `# Settings of this g2g node. Flags and environment variables override them.
@@ -163,16 +164,7 @@ func tomlString(text string) string {
 	return b.String()
 }
 
-// wrap breaks text between words into lines of at most width bytes that start with prefix.
-func wrap(prefix, text string, width int) string {
-	var b strings.Builder
-	line := prefix
-	for word := range strings.FieldsSeq(text) {
-		if len(line) > len(prefix) && len(line)+len(word) > width {
-			b.WriteString(strings.TrimRight(line, " ") + "\n")
-			line = prefix
-		}
-		line += word + " "
-	}
-	return b.String() + strings.TrimRight(line, " ") + "\n"
+// wrap breaks a paragraph between words into lines of at most width characters that start with prefix.
+func wrap(prefix, paragraph string, width int) string {
+	return prefix + strings.Join(text.Wrap(paragraph, width-len(prefix)), "\n"+prefix) + "\n"
 }

@@ -1,5 +1,5 @@
 // Package text reads text files, normalizing byte order marks, UTF-16 and line endings, quotes words
-// for a shell, and checks that every member knows a text's characters. It must not interpret the text.
+// for a shell, wraps lines, and checks that every member knows a text's characters. It must not interpret the text.
 // This package is not meant for programs to import.
 package text
 

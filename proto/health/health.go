@@ -2,8 +2,9 @@
 // findings in g2g doctor, g2g status, g2g top, the readiness check and the metrics.
 // This package is not meant for programs to import.
 //
-// The package owns the rules and texts of findings. It works on admin API messages, so that
-// commands can also diagnose recordings. It must not do I/O or import package node.
+// The package owns the rules and texts of findings, and the formatters of their values. It works on
+// admin API messages, so that commands can also diagnose recordings. It must not do I/O or import
+// package node.
 package health
 
 import (
@@ -246,15 +247,15 @@ func (d *diagnosis) heartbeat() {
 		return
 	}
 	if heartbeat := d.self.GetSignature(); heartbeat.GetSequence() > 0 {
-		if age := millis(heartbeat.GetAgeMs()); age > limit {
-			d.add(Stalled, fmt.Sprintf("no heartbeat for %s (limit %s)", span(age), span(limit)), advice)
+		if age := Millis(heartbeat.GetAgeMs()); age > limit {
+			d.add(Stalled, fmt.Sprintf("no heartbeat for %s (limit %s)", ShortSpan(age), ShortSpan(limit)), advice)
 		}
 		return
 	}
 	// The node has not published a heartbeat yet. The wait began when it started or joined, whichever is later.
-	waited := min(millis(d.self.GetUptimeMs()), d.now.Sub(time.Unix(d.self.GetMemberFrom(), 0)))
+	waited := min(Millis(d.self.GetUptimeMs()), d.now.Sub(time.Unix(d.self.GetMemberFrom(), 0)))
 	if waited > max(limit, FirstHeartbeat) {
-		d.add(Stalled, "no heartbeat since it started "+span(waited)+" ago", advice)
+		d.add(Stalled, "no heartbeat since it started "+ShortSpan(waited)+" ago", advice)
 	}
 }
 
@@ -279,13 +280,13 @@ func (d *diagnosis) peers() {
 	const advice = "if those peers are running, check the network in between; if they are gone, run g2g forget PEER for each"
 	switch loss := d.loss(); {
 	case known == 0 && left > 0 && d.local.Missing == nil:
-		d.add(Alone, peerCount(left)+" left the network", "if those peers should be running, start them with g2g serve")
+		d.add(Alone, Count(left, "peer")+" left the network", "if those peers should be running, start them with g2g serve")
 	case d.self.GetIsolated(), alive == 0 && known > 0:
 		hint := "check that this machine is online and can reach its peers' gossip ports; g2g events shows the likely cause"
 		if alive > 0 {
 			hint += "; peers behind NAT need a reachable member with relay.offer enabled"
 		}
-		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), d.orProxy(cmp.Or(d.local.IsolationAdvice, hint)))
+		d.add(Isolated, fmt.Sprintf("%s known, %d alive", Count(known, "peer"), alive), d.orProxy(cmp.Or(d.local.IsolationAdvice, hint)))
 	case loss.Majority:
 		d.add(Partitioned, loss.text(), advice)
 	case loss.Outage():
@@ -311,7 +312,7 @@ func (d *diagnosis) unlisted() {
 // oldPeers reports the members that the node refuses because of their release.
 func (d *diagnosis) oldPeers() {
 	if names := slices.Sorted(slices.Values(d.local.OldPeers)); len(names) > 0 {
-		d.add(OldRelease, joinFirst(names, namesListed),
+		d.add(OldRelease, JoinFirst(names, namesListed),
 			"upgrade each of them to 0.8 first, or evict it; until then, it may not enforce evictions and changes of roles")
 	}
 }
@@ -321,7 +322,7 @@ func (d *diagnosis) disk() {
 	case d.self.GetDiskError() != "":
 		d.add(DiskFailing, d.self.GetDiskError(), "free up disk space or remount the disk read-write; the node recovers automatically")
 	case d.local.DiskDelay > SlowWrite:
-		d.add(DiskSlow, "a write took "+span(d.local.DiskDelay),
+		d.add(DiskSlow, "a write took "+ShortSpan(d.local.DiskDelay),
 			"reduce the load on the disk or move the data directory; joins, evictions and broadcasts wait for writes")
 	}
 }
@@ -377,32 +378,7 @@ const RenewAdvice = "write a newer standing token to a file and run the node wit
 func (d *diagnosis) expires(at time.Time) string {
 	date := at.UTC().Format(time.RFC3339)
 	if at.After(d.now) {
-		return fmt.Sprintf("expires in %s (%s)", span(at.Sub(d.now)), date)
+		return fmt.Sprintf("expires in %s (%s)", ShortSpan(at.Sub(d.now)), date)
 	}
-	return fmt.Sprintf("expired %s ago (%s)", span(d.now.Sub(at)), date)
-}
-
-func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
-
-// span formats a duration in a single unit. It truncates, as events, commands and the dashboard do.
-func span(d time.Duration) string {
-	const day = 24 * time.Hour
-	switch {
-	case d >= 2*day:
-		return fmt.Sprintf("%dd", d/day)
-	case d >= 2*time.Hour:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	case d >= 2*time.Minute:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	case d >= 10*time.Second:
-		return fmt.Sprintf("%ds", d/time.Second)
-	}
-	return fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
-}
-
-func peerCount(n int) string {
-	if n == 1 {
-		return "1 peer"
-	}
-	return fmt.Sprintf("%d peers", n)
+	return fmt.Sprintf("expired %s ago (%s)", ShortSpan(d.now.Sub(at)), date)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -101,20 +100,12 @@ func (l Loss) text() string {
 		names = append(names, p.GetName())
 	}
 	slices.Sort(names)
-	list := joinFirst(names, namesListed)
-	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(silence(l.Peers[0])), list)
-}
-
-// joinFirst joins the first limit names and counts the rest, as in "a, b and 3 more".
-func joinFirst(names []string, limit int) string {
-	if more := len(names) - limit; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
-	}
-	return strings.Join(names, ", ")
+	list := JoinFirst(names, namesListed)
+	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, ShortSpan(silence(l.Peers[0])), list)
 }
 
 // silence returns how long a peer has been silent: the age of its heartbeat, less the delay of gossip.
-func silence(p *adminpb.Peer) time.Duration { return millis(p.GetAgeMs() - p.GetDelayMs()) }
+func silence(p *adminpb.Peer) time.Duration { return Millis(p.GetAgeMs() - p.GetDelayMs()) }
 
 // isSilent reports whether a peer was declared silent and still is, or is both unreachable and overdue.
 // The second case covers a node that is cut off and so cannot confirm its suspicions.

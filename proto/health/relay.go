@@ -41,7 +41,7 @@ func RateAdvice(relays ...string) string {
 // listRelays joins names for a sentence, as in "a, b and c". It only counts those beyond maxNamedRelays.
 func listRelays(names []string) string {
 	if len(names) > maxNamedRelays {
-		return joinFirst(names, maxNamedRelays)
+		return JoinFirst(names, maxNamedRelays)
 	}
 	if last := len(names) - 1; last > 0 {
 		return strings.Join(names[:last], ", ") + " and " + names[last]

@@ -25,7 +25,7 @@ const ReasonStalled = "stalled"
 // A dead peer is explained with the figures of its verdict, because its age and the thresholds have changed since. A
 // recording may have neither those nor the threshold that made a peer late, so its peers may get no figures.
 func ExplainState(p *adminpb.Peer) (full, brief string) {
-	age, limit := span(millis(p.GetAgeMs())), span(millis(p.GetLimitMs()))
+	age, limit := ShortSpan(Millis(p.GetAgeMs())), ShortSpan(Millis(p.GetLimitMs()))
 	hasLimit := p.GetLimitMs() > 0
 
 	switch state := p.GetState(); {
@@ -51,7 +51,7 @@ func ExplainState(p *adminpb.Peer) (full, brief string) {
 func explainDeath(p *adminpb.Peer) (full, brief string) {
 	v := p.GetVerdict()
 	if v.GetResumed() && v.GetHoldMs() > 0 {
-		held := "running again; held dead for " + span(millis(v.GetHoldMs())) + " more"
+		held := "running again; held dead for " + ShortSpan(Millis(v.GetHoldMs())) + " more"
 		return held + " after three failures", held
 	}
 	if v.GetResumed() {
@@ -87,5 +87,5 @@ func silenceText(p *adminpb.Peer, ageMs, limitMs int64) string {
 	if limitMs == p.GetDirectLimitMs() {
 		threshold = "direct threshold"
 	}
-	return fmt.Sprintf("no heartbeat for %s (%s %s)", span(millis(ageMs)), threshold, span(millis(limitMs)))
+	return fmt.Sprintf("no heartbeat for %s (%s %s)", ShortSpan(Millis(ageMs)), threshold, ShortSpan(Millis(limitMs)))
 }

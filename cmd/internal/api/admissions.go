@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // AdmissionView describes a member that may be absent.
@@ -163,5 +164,5 @@ func lastSeen(m AdmissionView, now time.Time) string {
 	case m.LastSeen == nil:
 		return ""
 	}
-	return cli.Span(max(time.Second, now.Sub(*m.LastSeen)).Round(time.Second)) + " ago"
+	return health.Span(max(time.Second, now.Sub(*m.LastSeen)).Round(time.Second)) + " ago"
 }

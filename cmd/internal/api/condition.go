@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // Condition is something that `g2g wait` waits for.
@@ -224,9 +225,9 @@ func (c Condition) evaluateSignatures(p Snapshot, o *outcome) {
 	o.Met = compared > 0 && len(o.Who) == 0
 	o.Seen = "no data signatures to compare"
 	if compared > 0 {
-		o.Seen = fmt.Sprintf("maximum divergence %.4f across %s", largest, cli.Count(compared, "peer"))
+		o.Seen = fmt.Sprintf("maximum divergence %.4f across %s", largest, health.Count(compared, "peer"))
 		if incomparable > 0 {
-			o.Seen += ", unknown for " + cli.Count(incomparable, "other peer")
+			o.Seen += ", unknown for " + health.Count(incomparable, "other peer")
 		}
 	}
 }

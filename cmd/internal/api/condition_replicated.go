@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // evaluateReplicated evaluates replicated. The node decides whether it is met, so the rest only explains that verdict.
@@ -122,7 +123,7 @@ func (c syncCoverage) members() int {
 
 // String says how many members were checked with which result, and why the others were not.
 func (c syncCoverage) String() string {
-	members := cli.Count(c.members(), "other member")
+	members := health.Count(c.members(), "other member")
 	if c.partial {
 		members = "at least " + members
 	}
@@ -132,7 +133,7 @@ func (c syncCoverage) String() string {
 		tally{c.unknownCount(), SyncUnknown}, tally{c.inactive[StateAlive], "alive but not active"},
 		tally{c.inactive[StateLate], StateLate}, tally{c.inactive[StateDead], StateDead}, tally{c.inactive[StateLeft], StateLeft})
 	if c.clients > 0 {
-		text += "; not counted: " + cli.Count(c.clients, "client-mode member")
+		text += "; not counted: " + health.Count(c.clients, "client-mode member")
 	}
 	if c.partial {
 		text += "; this node knows only part of the network"

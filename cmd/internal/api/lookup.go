@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // findTime is longer than a node searches for one peer or service.
@@ -125,5 +126,5 @@ func (v MembersView) Gap() string {
 	if v.MissedCount == 0 {
 		return "this node is isolated, or the list exceeded a size limit"
 	}
-	return fmt.Sprintf("%s did not answer: %s", cli.Count(v.MissedCount, "member"), ListMissed(v.Missed))
+	return fmt.Sprintf("%s did not answer: %s", health.Count(v.MissedCount, "member"), ListMissed(v.Missed))
 }

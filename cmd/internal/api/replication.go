@@ -5,6 +5,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // The verdicts on whether a peer holds the same data as this node.
@@ -44,7 +45,7 @@ func replicationOf(s *adminpb.Self) ReplicationView {
 
 // Rates describes the traffic in both directions.
 func (r ReplicationView) Rates() string {
-	return fmt.Sprintf("receiving %s, sending %s", rateText(r.TakeRate), rateText(r.GiveRate))
+	return fmt.Sprintf("receiving %s, sending %s", health.ByteRate(r.TakeRate), health.ByteRate(r.GiveRate))
 }
 
 // Fields returns the rows for the progress and the limit of a node that has count samples, if they apply.
@@ -63,15 +64,4 @@ func (r ReplicationView) Fields(count uint64) (fields []cli.Field) {
 		limited = "sending"
 	}
 	return append(fields, cli.Field{Label: "limit", Value: "this node's data.rate limits " + limited})
-}
-
-// rateText formats a number of bytes per second in decimal units.
-func rateText(bytes uint64) string {
-	switch {
-	case bytes < 1000:
-		return fmt.Sprintf("%d B/s", bytes)
-	case bytes < 1e6:
-		return fmt.Sprintf("%d KB/s", bytes/1000)
-	}
-	return fmt.Sprintf("%.1f MB/s", float64(bytes)/1e6)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // Waiter evaluates conditions against a node's snapshots, and remembers the latest outcomes.
@@ -37,7 +38,7 @@ func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, for
 	if err != nil {
 		return err
 	}
-	w.App.Note("condition met after %s: %s", cli.Span(time.Since(started)), w.describeConditions(true))
+	w.App.Note("condition met after %s: %s", health.Span(time.Since(started)), w.describeConditions(true))
 	return nil
 }
 
@@ -154,7 +155,7 @@ func (w *Waiter) timedOut(timeout time.Duration) error {
 	}
 	return &cli.Failure{
 		Why: fmt.Errorf("timed out after %s (%d of %s not met)%s",
-			timeout, missed, cli.Count(len(w.outcomes), "condition"), lines.String()),
+			timeout, missed, health.Count(len(w.outcomes), "condition"), lines.String()),
 		Hint: w.timeoutHint(), Code: cli.ExitTimeout,
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A WaitingView describes the sessions with one peer and service that have no path at the moment.
@@ -34,7 +35,7 @@ func (w WaitingView) String() string {
 
 // Subject returns the number of waiting sessions, with their service and peer.
 func (w WaitingView) Subject() string {
-	sessions := cli.Count(int(w.Sessions), "session")
+	sessions := health.Count(int(w.Sessions), "session")
 	if w.Service != "" {
 		sessions += " of " + w.Service
 	}

@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-)
 
-// Day is the unit d in duration flags.
-const Day = 24 * time.Hour
+	"github.com/g2g-net/g2g/proto/health"
+)
 
 // A duration is a flag value. It extends Go's syntax with a leading number of 24-hour days, as in
 // 90d or 1d12h.
@@ -34,11 +33,11 @@ func (d *duration) Set(text string) error {
 	}
 	n, errDays := strconv.ParseUint(days, 10, 16) // a larger number could overflow
 	remainder, err := time.ParseDuration(rest)
-	invalidAfterDays := hasDays && (strings.ContainsAny(rest, "+-") || remainder > 1000*Day)
+	invalidAfterDays := hasDays && (strings.ContainsAny(rest, "+-") || remainder > 1000*health.Day)
 	if errDays != nil || err != nil || invalidAfterDays {
 		return errors.New(`expected a duration such as "500ms", "1h30m" or "90d"`)
 	}
-	*d = duration(time.Duration(n)*Day + remainder)
+	*d = duration(time.Duration(n)*health.Day + remainder)
 	return nil
 }
 
@@ -47,26 +46,5 @@ func (d *duration) String() string {
 	if *d == 0 {
 		return "0"
 	}
-	return InDays(time.Duration(*d))
-}
-
-// InDays formats a duration in flag syntax, omitting zero units: 90d, 1d12h, 30m.
-func InDays(d time.Duration) string {
-	if d < time.Minute {
-		return d.String()
-	}
-	text := ""
-	for _, unit := range []struct {
-		length time.Duration
-		name   string
-	}{{Day, "d"}, {time.Hour, "h"}, {time.Minute, "m"}} {
-		if n := d / unit.length; n > 0 {
-			text += strconv.Itoa(int(n)) + unit.name
-		}
-		d %= unit.length
-	}
-	if d > 0 {
-		text += d.String()
-	}
-	return text
+	return health.InDays(time.Duration(*d))
 }

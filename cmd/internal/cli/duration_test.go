@@ -3,12 +3,14 @@ package cli
 import (
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func TestDurationFlags(t *testing.T) {
 	for text, want := range map[string]time.Duration{
-		"90d": 90 * Day, "1d12h": 36 * time.Hour, "36h": 36 * time.Hour, "1h30m": 90 * time.Minute, "500ms": 500 * time.Millisecond,
-		"0": 0, "0d": 0, "1d1ns": Day + 1, "1m0.5s": time.Minute + 500*time.Millisecond,
+		"90d": 90 * health.Day, "1d12h": 36 * time.Hour, "36h": 36 * time.Hour, "1h30m": 90 * time.Minute, "500ms": 500 * time.Millisecond,
+		"0": 0, "0d": 0, "1d1ns": health.Day + 1, "1m0.5s": time.Minute + 500*time.Millisecond,
 	} {
 		var d, again duration
 		if err := d.Set(text); err != nil || time.Duration(d) != want {

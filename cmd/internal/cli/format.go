@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/text"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // List joins words for a table cell.
@@ -20,35 +21,8 @@ func YesNo(b bool) string {
 	return "no"
 }
 
-// Span formats a duration with at most two units.
-func Span(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "-" + Span(-d)
-	case d < time.Second:
-		return fmt.Sprintf("%dms", d.Milliseconds())
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1fs", d.Truncate(100*time.Millisecond).Seconds())
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", int(d.Minutes()), int(d.Seconds())%60)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
-	}
-	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
-}
-
 // Milliseconds is Span for a number of milliseconds.
-func Milliseconds(ms int64) string { return Span(time.Duration(ms) * time.Millisecond) }
-
-// Count formats a number with a noun, which it pluralizes.
-func Count[N int | uint64](n N, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
+func Milliseconds(ms int64) string { return health.Span(health.Millis(ms)) }
 
 // Until formats a time and its distance from now.
 func Until(t *time.Time, now time.Time) string {
@@ -64,9 +38,9 @@ func Relative(t *time.Time, now time.Time) string {
 	case t == nil:
 		return ""
 	case t.After(now):
-		return "in " + Span(t.Sub(now))
+		return "in " + health.Span(t.Sub(now))
 	}
-	return Span(now.Sub(*t)) + " ago"
+	return health.Span(now.Sub(*t)) + " ago"
 }
 
 // Date formats the day of a time.
@@ -102,18 +76,7 @@ func Named(id, name string) string {
 const MaxNamed = 8
 
 // ListFirst joins the first MaxNamed names, and counts the rest.
-func ListFirst(names []string) string {
-	named := names[:min(len(names), MaxNamed)]
-	return AndMore(strings.Join(named, ", "), len(names)-len(named))
-}
-
-// AndMore appends the number of omitted items, if there are any, to the text of a list.
-func AndMore(list string, omitted int) string {
-	if omitted <= 0 {
-		return list
-	}
-	return fmt.Sprintf("%s and %d more", list, omitted)
-}
+func ListFirst(names []string) string { return health.JoinFirst(names, MaxNamed) }
 
 // ShellWord quotes a word so that a shell reads it back as one.
 func ShellWord(word string) string { return text.ShellWord(word) }

@@ -3,28 +3,7 @@ package cli
 import (
 	"runtime"
 	"testing"
-	"time"
 )
-
-func TestSpan(t *testing.T) {
-	for d, want := range map[time.Duration]string{
-		0:                               "0ms",
-		999 * time.Millisecond:          "999ms",
-		1500 * time.Millisecond:         "1.5s",
-		9999 * time.Millisecond:         "9.9s",
-		59 * time.Second:                "59s",
-		61 * time.Second:                "1m01s",
-		23*time.Hour + 59*time.Minute:   "23h59m",
-		50 * time.Hour:                  "2d02h",
-		-1500 * time.Millisecond:        "-1.5s",
-		47*time.Hour + 59*time.Minute:   "47h59m",
-		59*time.Minute + 59*time.Second: "59m59s",
-	} {
-		if got := Span(d); got != want {
-			t.Errorf("Span(%d) = %q, want %q", d, got, want)
-		}
-	}
-}
 
 func TestPrintableEscapesControlCharacters(t *testing.T) {
 	for text, want := range map[string]string{

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // progressDelay is how long an operation runs before its progress is shown.
@@ -81,10 +83,10 @@ func (p *Progress) show() {
 	case p.t.Quiet || p.ended:
 	case p.t.Live:
 		p.shown = true
-		fmt.Fprint(p.t.Err, clearLine+progressLine(Printable(p.step), Span(time.Since(p.started)), terminalWidth(p.t.Err)))
+		fmt.Fprint(p.t.Err, clearLine+progressLine(Printable(p.step), health.Span(time.Since(p.started)), terminalWidth(p.t.Err)))
 	case p.step != p.written:
 		p.written = p.step
-		p.t.printLine(fmt.Sprintf("g2g: %s (%s)", Printable(p.step), Span(time.Since(p.started))))
+		p.t.printLine(fmt.Sprintf("g2g: %s (%s)", Printable(p.step), health.Span(time.Since(p.started))))
 	}
 }
 

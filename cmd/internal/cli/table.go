@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"github.com/g2g-net/g2g/node/text"
 )
 
 const (
@@ -60,23 +62,15 @@ func align(rows [][]string, width int) []string {
 	})
 }
 
-// wrap returns prefix and text as lines of the given width, with continuation lines indented to where text starts. It
-// breaks lines only at spaces, and not at all if too little width is left or the text has a command to copy.
-func wrap(prefix, text string, width int) string {
+// wrap returns prefix and body as lines of the given width, with continuation lines indented to where body starts. It
+// breaks lines only at spaces, and not at all if too little width is left or the body has a command to copy.
+func wrap(prefix, body string, width int) string {
 	indent := utf8.RuneCountInString(prefix)
 	available := width - indent
-	if available < textWidth/2 || strings.Contains(text, "g2g ") {
-		return prefix + text + "\n"
+	if available < textWidth/2 || strings.Contains(body, "g2g ") {
+		return prefix + body + "\n"
 	}
-	var lines []string
-	for word := range strings.SplitSeq(text, " ") {
-		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < available {
-			lines[last] += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return prefix + strings.Join(lines, "\n"+strings.Repeat(" ", indent)) + "\n"
+	return prefix + strings.Join(text.Wrap(body, available), "\n"+strings.Repeat(" ", indent)) + "\n"
 }
 
 // Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.

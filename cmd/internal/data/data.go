@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
@@ -200,7 +201,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 				return err
 			}
 
-			a.Note("%s removed", cli.Count(removed, "sample"))
+			a.Note("%s removed", health.Count(removed, "sample"))
 			switch {
 			case removed == 0: // there is no deletion to replicate
 			case len(whyLocal) > 0:

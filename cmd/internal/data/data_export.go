@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const dataExportLong = `Prints every sample that this node stores, whether it was loaded here or received from a peer, as a
@@ -115,7 +116,7 @@ func (e *exporter) showCount() {
 // end completes the output if all samples have arrived. Otherwise a JSON array stays open, so that no parser accepts it.
 func (e *exporter) end(ctx context.Context) error {
 	if e.received != e.count {
-		return fmt.Errorf("the node announced %s, but sent %d", cli.Count(e.count, "sample"), e.received)
+		return fmt.Errorf("the node announced %s, but sent %d", health.Count(e.count, "sample"), e.received)
 	}
 	return e.print(ctx, e.encoder.finish())
 }

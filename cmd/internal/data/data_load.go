@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/dataset"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .fvecs file. Table columns can be separated
@@ -248,7 +249,7 @@ func readSamples(
 			first = slices.Clone(sample)
 		}
 		if p.due() {
-			p.step("reading the input: %s%s", cli.Count(n, "sample"), percentRead())
+			p.step("reading the input: %s%s", health.Count(n, "sample"), percentRead())
 		}
 
 		if err := context.Cause(ctx); err != nil {
@@ -263,11 +264,11 @@ func readSamples(
 func commitLoad(ctx context.Context, p *progress, load dataLoad, input dataset.Report, dryRun bool) (loadedView, error) {
 	defer p.clear()
 	if dryRun {
-		p.step("checking %s", cli.Count(input.Samples, "sample"))
+		p.step("checking %s", health.Count(input.Samples, "sample"))
 		return load.Commit(nil)
 	}
 
-	p.step("storing %s", cli.Count(input.Samples, "sample"))
+	p.step("storing %s", health.Count(input.Samples, "sample"))
 	loaded, err := load.Commit(columnNames(input))
 	if err != nil && cli.CodeOf(err) == cli.ExitInterrupted {
 		// A node that has received the request to commit does not stop for its client.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/dataset"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // readFailure explains why the input was rejected.
@@ -32,7 +33,7 @@ func readFailure(err error, r dataset.Report, o dataset.Options) error {
 	}
 
 	hint := "fix these " + unit + "s and load the file again"
-	skippable := cli.Count(r.Incomplete, "incomplete row")
+	skippable := health.Count(r.Incomplete, "incomplete row")
 	switch {
 	case o.SkipIncomplete, r.Incomplete == 0:
 	case r.Incomplete == r.Bad:
@@ -45,7 +46,7 @@ func readFailure(err error, r dataset.Report, o dataset.Options) error {
 	}
 
 	return &cli.Failure{
-		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid "+unit), lines.String()),
+		Why:  fmt.Errorf("%s; nothing was loaded%s", health.Count(r.Bad, "invalid "+unit), lines.String()),
 		Hint: hint,
 		Code: cli.ExitFailed,
 	}

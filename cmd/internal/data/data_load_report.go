@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/dataset"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A loadResultView is the JSON output of g2g data load.
@@ -44,10 +45,10 @@ type columnView struct {
 func dimensionWarning(before dataView, dimension int) string {
 	var effects []string
 	if own := before.Count - before.Received; own > 0 {
-		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node (also on its peers)", cli.Count(own, "sample")))
+		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node (also on its peers)", health.Count(own, "sample")))
 	}
 	if before.Received > 0 {
-		effects = append(effects, fmt.Sprintf("drops the %s received from peers", cli.Count(before.Received, "sample")))
+		effects = append(effects, fmt.Sprintf("drops the %s received from peers", health.Count(before.Received, "sample")))
 	}
 	return fmt.Sprintf("this load changes the dimension from %d to %d, which %s",
 		before.Dimension, dimension, strings.Join(effects, " and "))
@@ -78,7 +79,7 @@ func noteDuration(a *cli.App, loaded loadedView, o loadOptions) {
 	seconds := float64(loaded.Added) * float64(bytesPerSample) / float64(o.rate)
 	if seconds > 60 {
 		a.Note("at this node's data.rate of %s per second, each peer needs at least %s to fetch these samples",
-			config.Bytes(o.rate), cli.Span(time.Duration(min(seconds, 1e9))*time.Second)) //nolint:gosec // at most 64 MiB
+			config.Bytes(o.rate), health.Span(time.Duration(min(seconds, 1e9))*time.Second)) //nolint:gosec // at most 64 MiB
 		a.Note(`to speed that up, raise the rate on every node, as in "g2g config set data.rate 64MiB"`)
 	}
 }
@@ -90,7 +91,7 @@ func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 		removed = fmt.Sprintf(", %d removed", r.Removed)
 	}
 	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
-		cli.Count(r.Added, "sample"), r.Duplicates, removed, cli.Count(r.Count, "sample"), r.Dimension)
+		health.Count(r.Added, "sample"), r.Duplicates, removed, health.Count(r.Count, "sample"), r.Dimension)
 	if len(o.whyLocal) == 0 {
 		a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func dataOriginsCommand(a *cli.App) *cobra.Command {
@@ -103,7 +104,7 @@ status 5 if the peer is not found.`,
 				purged, err = purge(c.Context(), a, node, target, founder, !*yes)
 			}
 			if remaining := list.Unknown().Samples; err == nil && !*unknown && remaining > 0 {
-				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(remaining, "sample"))
+				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", health.Count(remaining, "sample"))
 			}
 			return err
 		})
@@ -152,7 +153,7 @@ func purge(
 
 	purged := purgedView{ID: target.ID, Name: target.Name, Removed: removed}
 	if purged.Removed > 0 {
-		a.Note("%s removed here; peers remove theirs as they replicate", cli.Count(purged.Removed, "sample"))
+		a.Note("%s removed here; peers remove theirs as they replicate", health.Count(purged.Removed, "sample"))
 	} else {
 		a.Warn(`this node has none of %s; see "g2g data origins"`, what)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // The checks in this file find input that has a second plausible reading. Such input is refused, and the hint names the
@@ -167,7 +169,7 @@ func (l *layout) checkWidth(header, body []record) {
 			"use --columns %s to skip it, or --columns %s to load it", ranges(l.columns), ranges(append([]int{0}, l.columns...))))
 	case l.mayHaveSplitCells(body, len(lastHeader.cells)):
 		l.noteAmbiguity(
-			fmt.Sprintf("cells contain the separator: line %d names %s, but the rows have %d", lastHeader.line, columns(len(lastHeader.cells)), width),
+			fmt.Sprintf("cells contain the separator: line %d names %s, but the rows have %d", lastHeader.line, health.Count(len(lastHeader.cells), "column"), width),
 			fmt.Sprintf("use --columns %s if they do not, and otherwise put them in double quotes", ranges(l.columns)))
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/text"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const (
@@ -517,7 +518,7 @@ func (p *reader) sample(r record) (sample []float32, bad *Fault) {
 // row builds a sample from the selected columns.
 func (p *reader) row(cells []string) ([]float32, *Fault) {
 	if len(cells) != p.width {
-		return nil, &Fault{Why: fmt.Sprintf("%s, but other rows have %d", columns(len(cells)), p.width)}
+		return nil, &Fault{Why: fmt.Sprintf("%s, but other rows have %d", health.Count(len(cells), "column"), p.width)}
 	}
 	for _, c := range p.empty {
 		if isUnexpected(cells[c]) {

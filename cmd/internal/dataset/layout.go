@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A layout describes how the records of a text map to samples.
@@ -168,7 +169,7 @@ func (l *layout) checkDimension(stored int) error {
 	if stored == 0 || stored == len(l.columns) {
 		return nil
 	}
-	why := fmt.Sprintf("%s of numbers, but the existing samples have dimension %d", columns(len(l.columns)), stored)
+	why := fmt.Sprintf("%s of numbers, but the existing samples have dimension %d", health.Count(len(l.columns), "column"), stored)
 	return &Refusal{why, "select columns with --columns, or replace the existing data with --replace"}
 }
 
@@ -552,12 +553,4 @@ func (l *layout) noNumbers(first []record) error {
 		fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin),
 		"check that the input has rows of numbers, or specify the column separator, for example --sep ';'",
 	}
-}
-
-// columns formats a number of columns for a message.
-func columns(n int) string {
-	if n == 1 {
-		return "1 column"
-	}
-	return fmt.Sprintf("%d columns", n)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // maxDemoNodes fits in one process and in one node's view.
@@ -182,7 +183,7 @@ func (d *demo) printNodes() {
 	for _, node := range d.nodes {
 		_, _ = fmt.Fprintf(d.a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // the reader may have closed the pipe
 	}
-	d.a.Note("%s running; press Ctrl-C to stop", cli.Count(d.size, "node"))
+	d.a.Note("%s running; press Ctrl-C to stop", health.Count(d.size, "node"))
 }
 
 // start starts all nodes. Only the first is a member, unless they have run before.

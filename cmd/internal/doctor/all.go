@@ -215,17 +215,17 @@ func skewText(offsetMS int64) string {
 			return fmt.Sprint(int64(offset/unit.length), unit.symbol, direction)
 		}
 	}
-	return cli.Span(maxSkew) + direction
+	return health.Span(maxSkew) + direction
 }
 
 // coverage says which members the report covers.
 func (r *networkReport) coverage() string {
-	text := fmt.Sprintf("%d of %s checked", r.servers-r.unchecked-r.dead, cli.Count(r.servers, "server"))
+	text := fmt.Sprintf("%d of %s checked", r.servers-r.unchecked-r.dead, health.Count(r.servers, "server"))
 	if r.Left > 0 {
 		text += fmt.Sprintf("; %d more left the network", r.Left)
 	}
 	if r.Clients > 0 {
-		text += "; " + cli.Count(r.Clients, "client") + " cannot be checked"
+		text += "; " + health.Count(r.Clients, "client") + " cannot be checked"
 	}
 	return text
 }
@@ -236,16 +236,16 @@ func (r *networkReport) verdict() error {
 	gap := ""
 	switch {
 	case r.unchecked > 0:
-		gap = cli.Count(r.unchecked, "server") + " could not be checked"
+		gap = health.Count(r.unchecked, "server") + " could not be checked"
 	case !r.Exhaustive:
 		gap = "some members may be missing: this node is isolated, a member did not pass on all answers, or they exceeded a size limit"
 	}
 
 	switch {
 	case len(problems) > 0 && gap != "":
-		return &cli.Failure{Why: fmt.Errorf("%s, and %s", cli.Count(len(problems), "problem"), gap), Code: cli.ExitUnhealthy}
+		return &cli.Failure{Why: fmt.Errorf("%s, and %s", health.Count(len(problems), "problem"), gap), Code: cli.ExitUnhealthy}
 	case len(problems) > 0:
-		return &cli.Failure{Why: errors.New(cli.Count(len(problems), "problem")), Code: cli.ExitUnhealthy}
+		return &cli.Failure{Why: errors.New(health.Count(len(problems), "problem")), Code: cli.ExitUnhealthy}
 	case gap != "":
 		return &cli.Failure{Why: errors.New(gap), Code: cli.ExitUnreachable}
 	}

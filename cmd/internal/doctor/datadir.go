@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // dataDir checks the data directory itself, and reports whether it can be read.
@@ -135,7 +136,7 @@ func (d *doctor) clock() {
 		if err == nil && info.ModTime().Sub(d.now) > pki.Tolerance {
 			d.problem("clock", clockHint,
 				"%s has a modification time %s in the future: the system clock has moved backward",
-				name, cli.Span(info.ModTime().Sub(d.now)))
+				name, health.Span(info.ModTime().Sub(d.now)))
 			return
 		}
 	}

@@ -178,7 +178,7 @@ func (d *doctor) count(level string) (n int) {
 // verdict prints the numbers of problems and warnings or, if there is a problem, returns them as an error.
 func (d *doctor) verdict() error {
 	problems := d.count(LevelProblem)
-	summary := fmt.Sprintf("%s, %s", cli.Count(problems, "problem"), cli.Count(d.count(LevelWarning), "warning"))
+	summary := fmt.Sprintf("%s, %s", health.Count(problems, "problem"), health.Count(d.count(LevelWarning), "warning"))
 	if problems == 0 {
 		d.a.Note("%s", summary)
 		return nil

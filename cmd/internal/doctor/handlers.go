@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // programs checks the [[on]] programs, because anyone who can modify one can act as the node's user.
@@ -37,7 +38,7 @@ func (d *doctor) programs(c config.Config) {
 		}
 	}
 	if passed > 0 {
-		d.ok("on", "%s can run", cli.Count(passed, "handler"))
+		d.ok("on", "%s can run", health.Count(passed, "handler"))
 	}
 }
 

@@ -20,7 +20,7 @@ func checkMember(ctx context.Context, a *cli.App, node *api.Client, format strin
 
 	s := p.Self.Status
 	d := &doctor{a: a, on: node.On}
-	d.ok("node", "%s is running g2g %s, uptime %s", s.Name, s.Release, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
+	d.ok("node", "%s is running g2g %s, uptime %s", s.Name, s.Release, health.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	d.diagnosis(p)
 	d.certificate(p)
 	d.membership(p)

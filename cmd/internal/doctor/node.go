@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // responseTimeout is longer than a healthy node takes to return a snapshot, even when it is busy.
@@ -106,7 +107,7 @@ func (d *doctor) wrongAddresses(ctx context.Context, node *api.Client, p api.Sna
 // running reports the node's uptime, and checks the mode of its admin socket and its version.
 func (d *doctor) running(ctx context.Context, node *api.Client, p api.Snapshot) {
 	s := p.Self.Status
-	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
+	d.ok("node", "%s is running, uptime %s", s.Name, health.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	socket := host.AdminSocket(d.dir)
 	if info, err := os.Stat(socket); err == nil && hasFileModes && info.Mode().Perm()&0o077 != 0 {
 		d.problem("socket", "chmod 600 "+cli.ShellWord(socket),
@@ -228,13 +229,13 @@ func (d *doctor) certificate(p api.Snapshot) {
 	case cert.NotBefore.After(p.Taken):
 		d.problem("clock", clockHint+", then run g2g cert rotate"+d.atDir(),
 			"the certificate is not valid for another %s: the system clock has moved backward",
-			cli.Span(cert.NotBefore.Sub(p.Taken)))
+			health.Span(cert.NotBefore.Sub(p.Taken)))
 	case !cert.NotAfter.After(p.Taken):
 		d.problem("leaf", "run g2g cert rotate"+d.atDir()+", then check the log to see why automatic rotation failed",
-			"the certificate expired %s ago", cli.Span(p.Taken.Sub(*cert.NotAfter)))
+			"the certificate expired %s ago", health.Span(p.Taken.Sub(*cert.NotAfter)))
 	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0: // less than a quarter of the lifetime remains
 		d.warn("leaf", "run g2g cert rotate"+d.atDir()+", then check the log to see why automatic rotation failed",
-			"the certificate is overdue for rotation and expires in %s", cli.Span(cert.NotAfter.Sub(p.Taken)))
+			"the certificate is overdue for rotation and expires in %s", health.Span(cert.NotAfter.Sub(p.Taken)))
 	default:
 		d.ok("leaf", "%s", api.CertText(cert, p.Taken))
 	}

@@ -270,7 +270,7 @@ func (d *doctor) names(p api.Snapshot) {
 	for _, name := range cli.KeysOf(counts) {
 		if counts[name] > 1 {
 			d.warn("names", "run g2g config set name NAME on each of these peers; until then, use node IDs",
-				"%s share the name %s", cli.Count(counts[name], "peer"), name)
+				"%s share the name %s", health.Count(counts[name], "peer"), name)
 		}
 	}
 }
@@ -316,7 +316,7 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 	}
 
 	if len(responsive) > 0 {
-		d.ok("peers", "%d of %s responded to a ping", len(responsive), cli.Count(len(peers), "peer"))
+		d.ok("peers", "%d of %s responded to a ping", len(responsive), health.Count(len(peers), "peer"))
 	}
 	return responsive
 }
@@ -331,7 +331,7 @@ func (d *doctor) clocks(p api.Snapshot) {
 		if ahead := peer.Certificate.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
 			d.warn("clock", clockHint,
 				"the certificate of %s is dated %s in the future: either that peer's clock or the local clock is wrong",
-				peer.Name, cli.Span(ahead))
+				peer.Name, health.Span(ahead))
 		}
 	}
 }
@@ -377,7 +377,7 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 
 	for _, kind := range cli.KeysOf(latest) {
 		e := latest[kind]
-		what := cli.Count(counts[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
+		what := health.Count(counts[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
 		if e.Name != "" {
 			what += " (peer " + e.Name + ")"
 		}

@@ -130,7 +130,7 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Snapshot)
 
 		switch {
 		case usable > 0:
-			d.ok("forward", "%s available for %s", cli.Count(usable, "provider"), f.Service)
+			d.ok("forward", "%s available for %s", health.Count(usable, "provider"), f.Service)
 		case serving > 0:
 			d.warn("forward", "compare g2g forward list with g2g catalog",
 				"the forward's allow list or protocol excludes every provider of %s", f.Service)
@@ -160,7 +160,7 @@ func (d *doctor) reportForwardTest(f api.ForwardView) {
 	}
 
 	working := cli.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
-	d.ok("forward", "%s available for %s", cli.Count(len(working), "provider"), f.Service)
+	d.ok("forward", "%s available for %s", health.Count(len(working), "provider"), f.Service)
 	if f.Fallback != "" {
 		d.warn("forward", "on the provider, run g2g route add with --balance connection --replace",
 			"the forward for %s balances single calls instead of connections: %s", f.Service, f.Fallback)

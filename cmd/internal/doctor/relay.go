@@ -47,7 +47,7 @@ func (d *doctor) relays(s api.StatusView) {
 			"%s cannot connect to this node, which has no relay because relay.use is empty", cmp.Or(r.WitnessName, "a peer"))
 	}
 
-	switch members := cli.Count(len(s.Relaying.Members), "member"); {
+	switch members := health.Count(len(s.Relaying.Members), "member"); {
 	case s.Relaying.Full:
 		d.warn("relay", addRelayHint, "this node relays for %s and accepts no more", members)
 	case len(s.Relaying.Members) > 0:

@@ -77,7 +77,7 @@ func reportDue(a *cli.App, due []api.DueView, format string, certs []api.ChainVi
 
 	unknown := len(cli.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
 	if len(due) == 0 {
-		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), skippedText(unknown))
+		a.Note("checked %s, none expiring soon%s", health.Count(len(certs)-unknown, "certificate"), skippedText(unknown))
 		return nil
 	}
 
@@ -104,7 +104,7 @@ func skippedText(n int) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; skipped %s whose certificate this node has not seen yet", cli.Count(n, "peer"))
+	return fmt.Sprintf("; skipped %s whose certificate this node has not seen yet", health.Count(n, "peer"))
 }
 
 // DueListing returns the output of g2g cert check.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func certRotateCommand(a *cli.App) *cobra.Command {
@@ -81,7 +82,7 @@ func rotationSummary(r api.RotatedView) string {
 		return "peers will see the new certificate as connections are replaced"
 	}
 	return fmt.Sprintf("presented the new certificate to %s, then revoked the older certificates",
-		cli.Count(int(r.Shown), "peer"))
+		health.Count(int(r.Shown), "peer"))
 }
 
 // RotatedFields returns the table of g2g cert rotate.

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const peersHelp = `Lists the other members that this node knows about. Each peer is in one of these states:
@@ -240,7 +241,7 @@ func printPeers(a *cli.App, p api.Snapshot, f string, choice peerChoice) error {
 	if choice.mustMatch {
 		return &cli.Failure{
 			Why:  errors.New("no peers match the filter"),
-			Hint: fmt.Sprintf("this node knows %s; run g2g peers%s for the full list", cli.Count(len(p.Peers), "peer"), p.On.Flags()),
+			Hint: fmt.Sprintf("this node knows %s; run g2g peers%s for the full list", health.Count(len(p.Peers), "peer"), p.On.Flags()),
 			Code: cli.ExitNobody,
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // printEvicted lists the evictions in force. It warns of those that have no effect, and if the list may be out of
@@ -106,5 +107,5 @@ func evictionReason(r api.RevocationView) string { return r.Reason }
 // alsoEvicts names the first few members that lose access with the target, and counts the rest.
 func alsoEvicts(r api.RevocationView) string {
 	named := r.Members[:min(len(r.Members), cli.MaxNamed)]
-	return cli.AndMore(cli.List(named), r.MemberCount-len(named))
+	return health.AndMore(cli.List(named), r.MemberCount-len(named))
 }

@@ -35,8 +35,8 @@ func relayFields(s api.StatusView) (fields []cli.Field) {
 		add("looking for a relay")
 	}
 	if r := s.Relaying; len(r.Members) > 0 || r.Connections > 0 {
-		add(fmt.Sprintf("relays for %s: %s, %s", cli.Count(len(r.Members), "member"),
-			cli.Count(int(r.Connections), "connection"), relayRateText(r.Rate, r.Limit)))
+		add(fmt.Sprintf("relays for %s: %s, %s", health.Count(len(r.Members), "member"),
+			health.Count(int(r.Connections), "connection"), relayRateText(r.Rate, r.Limit)))
 	}
 	return fields
 }
@@ -110,7 +110,7 @@ func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
 			text = "relay " + text
 		}
 		if f.Time != nil {
-			text += ", " + cli.Span(max(0, now.Sub(*f.Time))) + " ago"
+			text += ", " + health.Span(max(0, now.Sub(*f.Time))) + " ago"
 		}
 		add("dial failed", text+": "+f.Error)
 	}

@@ -55,14 +55,6 @@ func TestEveryColumnIsASortKey(t *testing.T) {
 	}
 }
 
-func TestOrdinal(t *testing.T) {
-	for n, want := range map[uint32]string{1: "1st", 2: "2nd", 3: "3rd", 4: "4th", 10: "10th", 11: "11th", 22: "22nd", 113: "113th"} {
-		if got := ordinal(n); got != want {
-			t.Errorf("ordinal(%d) = %s, want %s", n, got, want)
-		}
-	}
-}
-
 func names(peers []api.PeerView) []string {
 	var all []string
 	for _, p := range peers {

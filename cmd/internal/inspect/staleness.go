@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewStalenessCommand returns the staleness command.
@@ -90,7 +91,7 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 	return []cli.Field{
 		{Label: "threshold", Value: limit},
 		{Label: "mean", Value: fmt.Sprintf("%s (standard deviation %s, from %s)",
-			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "heartbeat age"))},
+			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), health.Count(int(s.N), "heartbeat age"))},
 		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f%s)",
 			cli.Milliseconds(s.FloorMS), s.Stretch, allowanceText(s.AllowanceMS))},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},

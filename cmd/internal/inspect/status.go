@@ -141,7 +141,7 @@ func StatusFields(p api.Snapshot, warnings ...string) []cli.Field {
 		{Label: "mode", Value: statusMode(s)},
 		{Label: "version", Value: s.Version},
 		{Label: "pid", Value: pid},
-		{Label: "uptime", Value: cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
+		{Label: "uptime", Value: health.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
 		{Label: "gossip", Value: s.GossipAddress},
 		{Label: "register", Value: s.RegisterAddress},
 		{Label: "advertised", Value: cli.List(s.Advertised)},
@@ -149,10 +149,10 @@ func StatusFields(p api.Snapshot, warnings ...string) []cli.Field {
 	}, relayFields(s), []cli.Field{
 		{Label: "peers", Value: statusPeers(s.Peers)},
 		{Label: "clients", Value: fmt.Sprint(s.Clients)},
-		{Label: "connected", Value: cli.Count(int(s.Active), "peer")},
-		{Label: "order", Value: fmt.Sprintf("%s in %s", cli.Count(s.OrderLength, "peer"), cli.Count(s.Groups, "group"))},
+		{Label: "connected", Value: health.Count(int(s.Active), "peer")},
+		{Label: "order", Value: fmt.Sprintf("%s in %s", health.Count(s.OrderLength, "peer"), health.Count(s.Groups, "group"))},
 		{Label: "threshold", Value: fmt.Sprintf("%s (from %s)", cli.Milliseconds(s.LimitMS),
-			cli.Count(int(s.LimitN), "heartbeat age"))},
+			health.Count(int(s.LimitN), "heartbeat age"))},
 		{Label: "signature", Value: signatureText(s.Signature)},
 		{Label: "data", Value: fmt.Sprintf("%d local, %d received; %s", s.Data.Own, s.Data.Received, s.Data.Rates())},
 		{Label: "data hash", Value: s.Data.Hash},
@@ -191,7 +191,7 @@ func statusPeers(n api.PeerCounts) string {
 }
 
 func signatureText(s api.SignatureView) string {
-	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), cli.Count(s.Count, "sample"))
+	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), health.Count(s.Count, "sample"))
 	if s.MeanDivergence != nil {
 		text += ", mean divergence " + api.DivergenceText(s.MeanDivergence)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -224,7 +225,7 @@ func whyGroup(p api.Snapshot, peer api.PeerView, floor float64) whyGroupView {
 	view.FromMS = &nearest
 	view.ToMS = &farthest
 	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
-		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(nearest), cli.Fractional(farthest))
+		cli.Fractional(g.LabelMS), health.Count(len(g.Members), "member"), cli.Fractional(nearest), cli.Fractional(farthest))
 
 	// The groups are ordered from farthest to nearest.
 	if i > 0 {
@@ -253,17 +254,7 @@ func whyPlace(peer api.PeerView) string {
 	case peer.Group == "":
 		return "at the end of the query order because its RTT is unknown"
 	}
-	return "queried " + ordinal(peer.Position)
-}
-
-// ordinal formats n as 1st, 2nd, 3rd and so on.
-func ordinal(n uint32) string {
-	suffix := "th"
-	teen := n%100/10 == 1 // 11th, 12th and 13th are exceptions
-	if last := n % 10; last >= 1 && last <= 3 && !teen {
-		suffix = []string{"st", "nd", "rd"}[last-1]
-	}
-	return fmt.Sprint(n) + suffix
+	return "queried " + health.Ordinal(peer.Position)
 }
 
 // whyFields returns the table of g2g why PEER.
@@ -276,7 +267,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	estimate := "no recent RTT samples"
 	if n := len(v.RTT.Samples); n > 0 {
 		estimate = fmt.Sprintf("20th percentile of %s from the last %s",
-			cli.Count(n, "sample"), cli.Span(time.Duration(v.RTT.CountS)*time.Second))
+			health.Count(n, "sample"), health.Span(time.Duration(v.RTT.CountS)*time.Second))
 	}
 
 	position := "none"

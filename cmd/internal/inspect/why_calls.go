@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // maxMethodRows limits the default table of a service's methods.
@@ -37,21 +38,21 @@ func writeBalancer(w io.Writer, p api.Snapshot, i int, b api.BalancerView) error
 	}
 
 	age := max(0, p.Taken.Sub(b.LastCall))
-	fields := [][]string{{"balancer", title}, {"calls", fmt.Sprintf("%d, the latest %s ago", b.Calls, cli.Span(age))}}
+	fields := [][]string{{"balancer", title}, {"calls", fmt.Sprintf("%d, the latest %s ago", b.Calls, health.Span(age))}}
 	if b.Overflow > 0 {
-		fields = append(fields, []string{"overflow", percent(b.Overflow) + " of calls go beyond the nearest group, which is " + b.OverflowCause})
+		fields = append(fields, []string{"overflow", health.Percent(b.Overflow) + " of calls go beyond the nearest group, which is " + b.OverflowCause})
 	}
 	if b.OmittedProviders > 0 {
-		fields = append(fields, []string{"omitted", cli.Count(int(b.OmittedProviders), "provider") + " with the smallest share"})
+		fields = append(fields, []string{"omitted", health.Count(int(b.OmittedProviders), "provider") + " with the smallest share"})
 	}
 
 	header := []string{"PROVIDER", "GROUP", "RTT", "SHARE", "RESPONSE", "FAILED", "ERRORS", "RUNNING", "CONDITION"}
 	rows := cli.Map(b.Providers, func(v api.ShareView) []string {
 		var share, failed, errors string
 		if !b.Idle {
-			share = percent(v.Share)
-			failed = percent(v.FailureRate)
-			errors = percent(v.ErrorRate)
+			share = health.Percent(v.Share)
+			failed = health.Percent(v.FailureRate)
+			errors = health.Percent(v.ErrorRate)
 		}
 
 		condition := v.Condition
@@ -135,7 +136,7 @@ func writeMethods(w io.Writer, s api.ServiceStatsView, all bool) error {
 	fields := [][]string{{"methods", fmt.Sprintf("all calls to %s that this node has %s", s.Service, verb)}}
 	if omitted := len(totals) - maxMethodRows; omitted > 0 && !all {
 		totals = totals[:maxMethodRows]
-		fields = append(fields, []string{"omitted", cli.Count(omitted, "method") + " with the fewest errors; -o wide shows all"})
+		fields = append(fields, []string{"omitted", health.Count(omitted, "method") + " with the fewest errors; -o wide shows all"})
 	}
 	fmt.Fprintln(w)
 	header := []string{"METHOD", "CALLS", "ERRORS", "CODES"}
@@ -173,13 +174,4 @@ func warnOfErrors(a *cli.App, p api.Snapshot) {
 	if len(places) > 0 {
 		a.Warn("no test fails, but most recent calls %s ended with an error", strings.Join(places, " and "))
 	}
-}
-
-// percent formats a fraction as a percentage. It prints "<1%" for a small positive one, which would look like
-// zero.
-func percent(f float64) string {
-	if f > 0 && f < 0.01 {
-		return "<1%"
-	}
-	return fmt.Sprintf("%.0f%%", 100*f)
 }

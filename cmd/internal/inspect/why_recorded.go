@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // explainRecorded is explainService for an inspected member. A test would dial with that member's identity, so it prints only
@@ -78,7 +79,7 @@ func recordedFields(p api.Snapshot) (fields []cli.Field) {
 			continue
 		}
 		add("forward", f.Service+" over "+f.Protocol+" from "+f.Listen)
-		add("  untested", "no failure is recorded; "+cli.Count(int(f.Providers), "provider")+" available")
+		add("  untested", "no failure is recorded; "+health.Count(int(f.Providers), "provider")+" available")
 	}
 	return fields
 }

@@ -161,7 +161,7 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 			fields = append(fields, cli.Field{Label: "  hold", Value: "new sessions outlast " + cli.Milliseconds(r.HoldMS) + " of silence"})
 		}
 		if r.Drain {
-			left := cli.Count(int(r.Running), "call")
+			left := health.Count(int(r.Running), "call")
 			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + left + " left"},
 				cli.Field{Label: "  undo", Value: "g2g route drain " + r.Service + " --undo"})
 		}

@@ -129,7 +129,7 @@ func (v whyView) stateReasons() []string {
 // evidence at the time of the verdict, and otherwise the current evidence.
 func evidenceFields(v whyView, now time.Time) []cli.Field {
 	calls := func(failures, witnesses uint32) string {
-		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
+		return health.Count(int(failures), "unanswered call") + ", suspected by " + health.Count(int(witnesses), "other member")
 	}
 
 	verdict := v.Verdict
@@ -148,7 +148,7 @@ func evidenceFields(v whyView, now time.Time) []cli.Field {
 	}
 
 	return []cli.Field{
-		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&verdict.Time), cli.Span(max(0, now.Sub(verdict.Time))))},
+		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&verdict.Time), health.Span(max(0, now.Sub(verdict.Time))))},
 		{Label: "", Value: verdict.Why},
 		{Label: "evidence", Value: calls(verdict.Failures, verdict.Witnesses)},
 		{Label: "", Value: age},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -50,7 +51,7 @@ func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 		return nil
 	}
 	changesMembership := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action != "roles" })
-	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
+	fmt.Fprintf(a.Out, "This affects %s:\n\n", health.Count(r.MemberCount, "known member"))
 	return writePreview(a.Out, cli.AsTable, r, changesMembership)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -30,7 +31,7 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 
 	roles := cmp.Or(cli.List(r.roles), "no roles")
 	subject := r.peer
-	plan.Question = "Change the roles of " + cli.Count(preview.MemberCount, "member") + "?"
+	plan.Question = "Change the roles of " + health.Count(preview.MemberCount, "member") + "?"
 	if r.token != "" {
 		subject = "--token " + r.token
 		plan.Question = "Change the roles of the token and all its members?"

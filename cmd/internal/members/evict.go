@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const evictHelp = `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
@@ -249,9 +250,9 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 	case n == 0:
 		a.Note("evicted %s", target)
 	case e.keepOthers:
-		a.Note("evicted %s; kept %s %s%s", target, cli.Count(n, "member"), relation, names)
+		a.Note("evicted %s; kept %s %s%s", target, health.Count(n, "member"), relation, names)
 	default:
-		a.Note("evicted %s and %s %s%s", target, cli.Count(n, "member"), relation, names)
+		a.Note("evicted %s and %s %s%s", target, health.Count(n, "member"), relation, names)
 	}
 
 	if e.keepOthers {
@@ -274,6 +275,6 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 // reportNotKept names the members that lost access although others were kept.
 func reportNotKept(a *cli.App, r api.MembershipChangeView) {
 	if names := withAction(r, "evict"); len(names) > 0 {
-		a.Note("did not keep %s: %s", cli.Count(len(names), "member"), cli.ListFirst(names))
+		a.Note("did not keep %s: %s", health.Count(len(names), "member"), cli.ListFirst(names))
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewForgetCommand returns the forget command.
@@ -55,8 +56,8 @@ func forget(ctx context.Context, a *cli.App, node *api.Client, peer, format stri
 	}
 	err = cli.WriteObject(a.Out, format, result, strings.Join(result.Peers, ","), []cli.Field{
 		{Label: "peer", Value: cli.List(result.Peers)},
-		{Label: "forgotten by", Value: cli.Count(result.Forgot, "node")},
-		{Label: "not listed by", Value: cli.Count(result.Unlisted, "node")},
+		{Label: "forgotten by", Value: health.Count(result.Forgot, "node")},
+		{Label: "not listed by", Value: health.Count(result.Unlisted, "node")},
 	})
 	if err != nil {
 		return err
@@ -75,7 +76,7 @@ func checkForgotten(v api.ForgottenView) error {
 	}
 	switch {
 	case v.FailedCount > 0:
-		f.Why = fmt.Errorf("%s may still list the peer: %s", cli.Count(v.FailedCount, "member"), api.ListMissed(v.Failed))
+		f.Why = fmt.Errorf("%s may still list the peer: %s", health.Count(v.FailedCount, "member"), api.ListMissed(v.Failed))
 	case v.Coverage != api.Complete:
 		f.Why = errors.New("cannot confirm that every member was asked: this node may be isolated")
 	case v.Forgot == 0:

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const nominateLong = `Issues a join token and prints it to stdout. The token is not stored and cannot be shown again.
@@ -140,8 +141,8 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 		roles = "; roles: " + issued.RolesText()
 	}
 	if !n.Standing {
-		a.Note("issued a %s-mode token: %s, expires in %s%s", issued.Mode, cli.Count(int(issued.Uses), "use"),
-			cli.InDays(n.TTL), roles)
+		a.Note("issued a %s-mode token: %s, expires in %s%s", issued.Mode, health.Count(int(issued.Uses), "use"),
+			health.InDays(n.TTL), roles)
 		return
 	}
 	membershipTTL := n.TTL
@@ -150,7 +151,7 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 		membershipTTL += issued.Ends.Sub(*issued.NotAfter)
 	}
 	a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s%s", issued.TokenID,
-		cli.InDays(n.TTL), cli.InDays(membershipTTL), roles)
+		health.InDays(n.TTL), health.InDays(membershipTTL), roles)
 }
 
 // printToken prints only the token, unless the format is JSON.
@@ -170,11 +171,11 @@ func checkNomination(n api.Nomination) error {
 		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be a whole number of seconds, at least 1s", n.TTL),
 			"try --ttl 30m")
 	case n.Standing && (n.TTL < time.Minute || n.TTL > pki.MaxStandingLife):
-		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be between 1m and %s", cli.InDays(n.TTL),
-			cli.InDays(pki.MaxStandingLife)), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be between 1m and %s", health.InDays(n.TTL),
+			health.InDays(pki.MaxStandingLife)), "")
 	case !n.Standing && n.TTL > pki.MaxTokenLife:
-		return cli.WrongUsage(fmt.Sprintf("--ttl %s exceeds the maximum of %s", cli.InDays(n.TTL),
-			cli.InDays(pki.MaxTokenLife)), "use --standing for a long-lived, reusable token")
+		return cli.WrongUsage(fmt.Sprintf("--ttl %s exceeds the maximum of %s", health.InDays(n.TTL),
+			health.InDays(pki.MaxTokenLife)), "use --standing for a long-lived, reusable token")
 	case !n.Standing && (n.Uses == 0 || n.Uses > pki.MaxUses):
 		return cli.WrongUsage(fmt.Sprintf("invalid --uses %d: must be between 1 and %d", n.Uses, pki.MaxUses), "")
 	case len(n.At) > pki.MaxTokenAddresses:

@@ -15,10 +15,11 @@ import (
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // defaultStandingTTL is the default lifetime of a standing token.
-const defaultStandingTTL = 90 * cli.Day
+const defaultStandingTTL = 90 * health.Day
 
 // checkStandingFlags rejects the flags that conflict with --standing or require it, and applies the
 // defaults of a standing token.

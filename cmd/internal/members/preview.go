@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // changeOptions are the flags that evict, vouch, token revoke and roles set share.
@@ -145,7 +146,7 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	}
 
 	if omitted := preview.MemberCount - len(preview.Members); omitted > 0 {
-		a.Warn("the list omits %s because of its size limit", cli.Count(omitted, "member"))
+		a.Warn("the list omits %s because of its size limit", health.Count(omitted, "member"))
 	}
 	for _, warning := range preview.Warnings {
 		a.Warn("%s", warning)
@@ -175,7 +176,7 @@ func reportRoleEffects(a *cli.App, r api.MembershipChangeView) {
 		return
 	}
 	if len(r.Grants) > 0 {
-		a.Note("replaced %s whose signer is evicted; review the roles with g2g roles", cli.Count(len(r.Grants), "grant"))
+		a.Note("replaced %s whose signer is evicted; review the roles with g2g roles", health.Count(len(r.Grants), "grant"))
 	}
 	if names := withAction(r, "roles"); len(names) > 0 {
 		a.Note("this also changed the roles of %s", cli.ListFirst(names))

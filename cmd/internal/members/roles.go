@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const rolesHelp = `Lists the members and tokens that hold roles or may grant them, and who granted that. A role is a
@@ -117,7 +118,7 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		name := strings.TrimSpace("token " + t.Label)
 		by := nominatorName(t)
 		if joined := byToken[t.TokenID]; t.Standing && len(joined) > 0 {
-			name = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member"))
+			name = fmt.Sprintf("%s (%s)", name, health.Count(len(joined), "member"))
 			by = grantedBy(joined[0])
 		}
 		rows = append(rows, holder{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const rolesSetHelp = `Replaces the roles that PEER holds. The change needs no restart, and ends the calls that needed a
@@ -172,7 +173,7 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 		return result, err
 	}
 
-	question := fmt.Sprintf("Change the roles of %s?", cli.Count(preview.MemberCount, "member"))
+	question := fmt.Sprintf("Change the roles of %s?", health.Count(preview.MemberCount, "member"))
 	result, err = applyPreviewed(a, preview, change{
 		changeOptions: &r.changeOptions, asks: r.asks, confirm: askToProceed(ctx, a, r.asks && preview.MemberCount > 1, question),
 		apply: func(api.MembershipChangeView) (api.MembershipChangeView, error) {

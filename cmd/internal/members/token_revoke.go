@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const tokenRevokeHelp = `Revokes a token so that no more nodes can join with it. TOKEN-ID is an ID from "g2g token list" or
@@ -143,7 +144,7 @@ func reportRevoked(a *cli.App, token api.NominationView, r api.MembershipChangeV
 		reportDryRun(a, r)
 		return
 	case token.Standing:
-		a.Note("revoked %s; kept %s that joined with it", token.TokenID, cli.Count(len(r.Below), "member"))
+		a.Note("revoked %s; kept %s that joined with it", token.TokenID, health.Count(len(r.Below), "member"))
 	default:
 		a.Note("revoked %s (uses: %d of %d)", token.TokenID, token.Used, token.Uses)
 	}

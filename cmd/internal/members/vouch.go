@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewVouchCommand returns the vouch command.
@@ -88,7 +89,7 @@ func reportVouched(a *cli.App, r api.MembershipChangeView) {
 	case r.DryRun:
 		reportDryRun(a, r)
 	case len(others) > 0:
-		a.Note("%s is reinstated, with %s: %s", r.Name, cli.Count(len(others), "other member"), cli.ListFirst(others))
+		a.Note("%s is reinstated, with %s: %s", r.Name, health.Count(len(others), "other member"), cli.ListFirst(others))
 	default:
 		a.Note("%s is reinstated", r.Name)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // reportCutOff prints the answers of a query whose end the command did not see. It returns an error that says that they
@@ -19,5 +20,5 @@ func reportCutOff(a *cli.App, v api.QueryView, o queryOptions, cause error) erro
 			return err
 		}
 	}
-	return fmt.Errorf("the result is incomplete, with %s so far: %w", cli.Count(v.Answered(), "answer"), cause)
+	return fmt.Errorf("the result is incomplete, with %s so far: %w", health.Count(v.Answered(), "answer"), cause)
 }

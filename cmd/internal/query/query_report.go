@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // printQuery prints the answers. With --summary, it also prints the members without a successful answer.
@@ -67,14 +68,14 @@ func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 		parts = append(parts, describeCoverage(v, q))
 	}
 	if v.LeftOut > 0 {
-		parts = append(parts, cli.Count(int(v.LeftOut), "answer")+" omitted because of the size limit")
+		parts = append(parts, health.Count(int(v.LeftOut), "answer")+" omitted because of the size limit")
 	}
 	if q.GetFanout() > 0 {
 		parts = append(parts, fmt.Sprintf("queried %s directly (%d already had the query, %d failed, %d used as fallback)",
-			cli.Count(int(v.Asked), "peer"), v.Seen, v.Failed, v.Instead))
+			health.Count(int(v.Asked), "peer"), v.Seen, v.Failed, v.Instead))
 	}
 	if q.GetLinks() {
-		parts = append(parts, cli.Count(len(v.Links), "link")+", "+cli.Count(len(v.Components), "component"))
+		parts = append(parts, health.Count(len(v.Links), "link")+", "+health.Count(len(v.Components), "component"))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -90,14 +91,14 @@ func describeCount(v api.QueryView) string {
 
 	switch {
 	case v.MatchingCount != nil:
-		return fmt.Sprintf("%d of %s %s", v.Answered(), cli.Count(*v.MatchingCount, "matching member"), answered)
+		return fmt.Sprintf("%d of %s %s", v.Answered(), health.Count(*v.MatchingCount, "matching member"), answered)
 	case v.Counted:
 		return fmt.Sprintf("%d of at least %s %s, but this node cannot tell whether more match", v.Answered(),
-			cli.Count(v.Succeeded()+v.UnansweredCount, "matching member"), answered)
+			health.Count(v.Succeeded()+v.UnansweredCount, "matching member"), answered)
 	case failed > 0:
-		return fmt.Sprintf("%s (%s)", cli.Count(v.Answered(), "answer"), cli.Count(failed, "error"))
+		return fmt.Sprintf("%s (%s)", health.Count(v.Answered(), "answer"), health.Count(failed, "error"))
 	}
-	return cli.Count(v.Answered(), "answer")
+	return health.Count(v.Answered(), "answer")
 }
 
 // gone is the reason for the stopped members that do not fail the query. The summary names them apart from those that do.
@@ -137,7 +138,7 @@ func describeUnanswered(v api.QueryView) (clauses []string) {
 
 // describeCoverage returns the clause that says whether the query reached every member.
 func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
-	reached := "reached " + cli.Count(v.ReachedCount, "member")
+	reached := "reached " + health.Count(v.ReachedCount, "member")
 	switch {
 	case v.Coverage == api.Complete:
 		return "complete: " + reached

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func (a *App) docsCommand() *cobra.Command {
@@ -58,7 +59,7 @@ For reproducible builds, set SOURCE_DATE_EPOCH to control the date printed on th
 			return err
 		}
 
-		a.Note("wrote %s to %s", cli.Count(n, "page"), args[0])
+		a.Note("wrote %s to %s", health.Count(n, "page"), args[0])
 		return nil
 	}
 	return c

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/host"
+	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
@@ -52,7 +53,7 @@ func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, befor
 		a.Note("draining, with calls left: %s", left)
 	default:
 		err = &cli.Failure{
-			Why:  fmt.Errorf("timed out after %s with calls left: %s", cli.InDays(w.timeout), left),
+			Why:  fmt.Errorf("timed out after %s with calls left: %s", health.InDays(w.timeout), left),
 			Hint: "those calls continue, and the routes keep draining; " + drainChoices, Code: cli.ExitTimeout,
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // handlerKind lets handlers share the editing of routes and forwards. Package config does not know it.
@@ -212,7 +213,7 @@ func handlerChooser(c *cobra.Command) func(handlers []config.Handler, event stri
 			return found[0], nil
 		case *number < 1 || *number > len(found):
 			return 0, &cli.Failure{
-				Why:  errors.New(event + " has " + cli.Count(len(found), "handler") + ":" + choices),
+				Why:  errors.New(event + " has " + health.Count(len(found), "handler") + ":" + choices),
 				Hint: "choose one with --number", Code: cli.ExitUsage,
 			}
 		}

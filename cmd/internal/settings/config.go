@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewConfigCommand returns the config command.
@@ -146,7 +147,7 @@ func briefValue(key, value string) string {
 	if value == "" || c.SetTables(key, value) != nil {
 		return value
 	}
-	return cli.Count(len(c.Routes)+len(c.Forwards)+len(c.On), "rule")
+	return health.Count(len(c.Routes)+len(c.Forwards)+len(c.On), "rule")
 }
 
 // briefOrigin returns the origin of a setting, without the directory of a file.

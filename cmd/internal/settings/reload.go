@@ -52,7 +52,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 			return err
 		}
 
-		a.Note("configuration reloaded; %s changed", cli.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
+		a.Note("configuration reloaded; %s changed", health.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
 		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
 			warnRestart(a, restartHint, keys...)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const seedsLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
@@ -197,7 +198,7 @@ func ago(t *time.Time, now time.Time) string {
 	if t == nil {
 		return "never"
 	}
-	return cli.Span(max(0, now.Sub(*t))) + " ago"
+	return health.Span(max(0, now.Sub(*t))) + " ago"
 }
 
 // completeAdded completes the seed addresses that can be removed. It ignores errors and timeouts.

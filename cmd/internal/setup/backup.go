@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // backupView is the JSON output of g2g backup.
@@ -231,5 +232,5 @@ func reportBackup(a *cli.App, view backupView, noSamples bool) {
 func leftOutText(names []string, count int) string {
 	const shown = 10
 	names = names[:min(len(names), shown)]
-	return cli.AndMore(cli.Printable(strings.Join(names, ", ")), count-len(names))
+	return health.AndMore(cli.Printable(strings.Join(names, ", ")), count-len(names))
 }

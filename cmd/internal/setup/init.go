@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const initHelp = `Creates a network with this node as its first member, and sets up the data directory with an
@@ -216,7 +217,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, withTokens bool, format 
 	} else if withTokens {
 		life := time.Duration(founded.TokenTTLS) * time.Second
 		a.Note("wrote two secret join tokens to %s; each admits one node, expires in %s (at %s) and will not be shown again",
-			stream, cli.Span(life), cli.Moment(new(time.Now().Add(life))))
+			stream, health.Span(life), cli.Moment(new(time.Now().Add(life))))
 	}
 
 	next := cli.ServeCommand(founded.Dir, a.AtDir(founded.Dir))

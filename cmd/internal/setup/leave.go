@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // exitTimeout is longer than a node takes to leave and exit, not counting stop.timeout.
@@ -47,11 +48,11 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) (lastCopies int, e
 	warnOfTimeout(a, report)
 	warnOfLostPaths(a, report)
 	if n := int(report.GetUnreplicated()); n > 0 {
-		a.Warn("%s may be on only one running member, because the handover lacked the time or the space for a second copy", cli.Count(n, "sample"))
+		a.Warn("%s may be on only one running member, because the handover lacked the time or the space for a second copy", health.Count(n, "sample"))
 		a.Hint(`keep the data directory until "g2g wait --for replicated" has succeeded on the other members`)
 	}
 	if n := int(report.GetUnshared()); n > 0 {
-		a.Note("no other running member replicates, so the data directory may hold the only copy of its %s", cli.Count(n, "sample"))
+		a.Note("no other running member replicates, so the data directory may hold the only copy of its %s", health.Count(n, "sample"))
 	}
 	if canRestart && report.GetCalls() > 0 {
 		a.Hint("to restart a node without cutting its TCP connections, use g2g restart instead")
@@ -68,17 +69,17 @@ func warnOfTimeout(a *cli.App, r *adminpb.StopReport) {
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("stop.timeout (%s) passed before callers confirmed the responses on %s, so their calls may have failed",
-			timeout, cli.Count(n, "connection"))
+			timeout, health.Count(n, "connection"))
 	}
 }
 
 // warnOfLostPaths prints the rest of a report.
 func warnOfLostPaths(a *cli.App, r *adminpb.StopReport) {
 	if n := int(r.GetAbsent()); n > 0 {
-		a.Warn("the node ended %s that had no path to the caller", cli.Count(n, "session"))
+		a.Warn("the node ended %s that had no path to the caller", health.Count(n, "session"))
 	}
 	if n := int(r.GetRelayed()); n > 0 {
-		a.Warn("the node closed %s between other members; their calls continue only if the caller is patient and finds another path", cli.Count(n, "relayed connection"))
+		a.Warn("the node closed %s between other members; their calls continue only if the caller is patient and finds another path", health.Count(n, "relayed connection"))
 	}
 }
 
@@ -168,7 +169,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if lastCopies > 0 {
 			return &cli.Failure{
 				Why: fmt.Errorf("the node in %s has left, but could not hand over %s that may have no copy on a running member",
-					dir, cli.Count(lastCopies, "sample")),
+					dir, health.Count(lastCopies, "sample")),
 				Hint: `keep its data directory, which still holds them; start the node again, and run "g2g wait --for replicated" ` +
 					"to finish or to see the cause; a handover needs members that answer and have space, and enough data.rate and stop.timeout",
 				Code: cli.ExitUnreachable,

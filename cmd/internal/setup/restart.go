@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const (
@@ -157,13 +158,13 @@ func runsInHandler(a *cli.App, dir string) bool {
 // noteAwaited says what the node waits for before it restarts.
 func noteAwaited(a *cli.App, plan *adminpb.RestartResponse, timeout time.Duration) {
 	if n := int(plan.GetCalls()); n > 0 {
-		a.Note("waiting up to %s for %s that cannot pause", timeout, cli.Count(n, "call"))
+		a.Note("waiting up to %s for %s that cannot pause", timeout, health.Count(n, "call"))
 	}
 	if work := describeWork(plan); work != "" {
 		a.Note("waiting up to %s for %s", timeout, work)
 	}
 	if n := int(plan.GetRelayed()); n > 0 {
-		a.Note("waiting up to %s for %s to use another relay", timeout, cli.Count(n, "relayed connection"))
+		a.Note("waiting up to %s for %s to use another relay", timeout, health.Count(n, "relayed connection"))
 	}
 }
 
@@ -200,10 +201,10 @@ type restartOutcome struct {
 
 func (o restartOutcome) warn(a *cli.App) {
 	if o.dropped > 0 {
-		a.Warn("the node reset %s; its log names the cause unless a route or forward has changed", cli.Count(o.dropped, "paused connection"))
+		a.Warn("the node reset %s; its log names the cause unless a route or forward has changed", health.Count(o.dropped, "paused connection"))
 	}
 	if o.paused > 0 {
-		a.Warn("the other node has not yet continued %s; that must happen within 30 s", cli.Count(o.paused, "paused connection"))
+		a.Warn("the other node has not yet continued %s; that must happen within 30 s", health.Count(o.paused, "paused connection"))
 	}
 	if o.evicted != "" {
 		a.Warn("the node is no longer a member: %s", o.evicted)
@@ -221,7 +222,7 @@ func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport) {
 		a.Hint("to let such work finish, raise stop.timeout")
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
-		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
+		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", health.Count(n, "connection"))
 	}
 	warnOfLostPaths(a, r)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // restoreView is the JSON output of g2g restore.
@@ -154,7 +155,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 
 	if n := len(r.RevokedTokens); n > 0 {
 		a.Warn("revoked %s that could have been used since the backup; issue new ones with g2g nominate",
-			cli.Count(n, "outstanding token"))
+			health.Count(n, "outstanding token"))
 	}
 	if len(r.StandingTokens) > 0 {
 		a.Warn("standing tokens remain valid; if you revoked one of these after the backup, check g2g token list: %s",

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/sim"
 	"github.com/g2g-net/g2g/node/text"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // NewCommand returns the sim command.
@@ -183,7 +184,7 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 			collectFrom(fullHeap)
 			// Without a terminal, each step prints a line, so report only about ten steps per run.
 			if a.Live || at%max(time.Second, (plan.Length/10).Round(time.Second)) == 0 {
-				p.Step("simulating%s: %s of %s, %s", runOf(i, plans), at, plan.Length, cli.Count(running, "node"))
+				p.Step("simulating%s: %s of %s, %s", runOf(i, plans), at, plan.Length, health.Count(running, "node"))
 			}
 		})
 		if err != nil {
@@ -199,7 +200,7 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 		return err
 	}
 	if failed > 0 {
-		return fmt.Errorf("%s failed", cli.Count(failed, "check"))
+		return fmt.Errorf("%s failed", health.Count(failed, "check"))
 	}
 	return nil
 }
