@@ -2,6 +2,8 @@ package tui
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -100,4 +102,124 @@ func (svc *service) errorProblem() string {
 		return "most calls fail"
 	}
 	return ""
+}
+
+// errorFields names the commonest error of a service whose calls mostly fail, for the overview.
+func (svc *service) errorFields() []field {
+	if svc.errorProblem() == "" {
+		return nil
+	}
+	const methodWidth = 40
+	text := "press 4 for details"
+	if recent := svc.recentErrors(); len(recent) > 0 {
+		e := recent[0]
+		text = e.GetCode() + " from " + e.provider.name
+		if e.GetMethod() != "" {
+			text += " in " + fitMethod(e.GetMethod(), methodWidth)
+		}
+	}
+	return []field{textField("errors", warn, text)}
+}
+
+// drawRecentErrors draws as many of the providers' commonest errors as fit.
+func drawRecentErrors(a area, recent []recentError) {
+	shown, title := firstRows(a, recent, "RECENT ERRORS")
+	if len(shown) == 0 {
+		return
+	}
+	header := []string{title, "PROVIDER", "CALLS", "METHOD"}
+	var rows []listRow
+	for _, e := range shown {
+		rows = append(rows, listRow{cells: []word{{warn, e.GetCode()}, {plain, e.provider.name}, {plain, fmt.Sprint(e.GetCalls())}}})
+	}
+	methodWidth := lastColumnWidth(a, header, rows)
+	for i, e := range shown {
+		rows[i].cells = append(rows[i].cells, word{plain, fitMethod(orDash(e.GetMethod()), methodWidth)})
+	}
+	drawList(a, header, rows, noCursor)
+}
+
+// drawMethods draws as many methods as fit. It shows their sides if this node both calls and provides the service.
+func drawMethods(a area, methods []*methodStats) {
+	shown, title := firstRows(a, methods, "METHOD TOTALS")
+	if len(shown) == 0 {
+		return
+	}
+	header := []string{title, "CALLS", "ERRORS", "CODES"}
+	bothSides := slices.ContainsFunc(methods, func(m *methodStats) bool { return m.side != methods[0].side })
+	if bothSides {
+		header = slices.Insert(header, 1, "SIDE")
+	}
+	var rows []listRow
+	for _, m := range shown {
+		cells := []word{{plain, fitMethod(m.name, a.w/3)}, {plain, fmt.Sprint(m.calls)}, m.errorsCell()}
+		if bothSides {
+			cells = slices.Insert(cells, 1, word{plain, m.side})
+		}
+		rows = append(rows, listRow{cells: cells})
+	}
+	codesWidth := lastColumnWidth(a, header, rows)
+	for i, m := range shown {
+		rows[i].cells = append(rows[i].cells, word{plain, m.codeList(codesWidth)})
+	}
+	drawList(a, header, rows, noCursor)
+}
+
+// firstRows returns the items that fit below a header, and the title of the first column, which counts them if some do not.
+func firstRows[T any](a area, items []T, title string) ([]T, string) {
+	n := max(0, a.h-1)
+	if n >= len(items) {
+		return items, title
+	}
+	return items[:n], fmt.Sprintf("%s (%d of %d)", title, n, len(items))
+}
+
+// lastColumnWidth returns the width that the other columns leave for the last one. The rows need not have its cell yet.
+func lastColumnWidth(a area, header []string, rows []listRow) int {
+	last := len(header) - 1
+	free := a.w - margin
+	for _, w := range listWidths(header[:last], rows, free) {
+		free -= w + listGap
+	}
+	return max(free, width(header[last]))
+}
+
+// errorsCell formats a method's errors as a count, by which the table is sorted, and as a share of its calls.
+func (m *methodStats) errorsCell() word {
+	if m.errors == 0 {
+		return word{plain, "0"}
+	}
+	rate := rateCell(float64(m.errors) / float64(max(1, m.calls)))
+	return word{rate.style, fmt.Sprintf("%d (%s)", m.errors, rate.text)}
+}
+
+// codeList lists the codes other than OK with their calls, the commonest first. It counts those that do not fit in width w.
+func (m *methodStats) codeList(w int) string {
+	codes := slices.SortedFunc(maps.Keys(m.byCode), func(a, b string) int {
+		return cmp.Or(cmp.Compare(m.byCode[b], m.byCode[a]), strings.Compare(a, b))
+	})
+	var items []string
+	for i, code := range codes {
+		item := fmt.Sprint(code, " ", m.byCode[code])
+		if i > 0 && width(commaList(items)+", "+item+andMore(len(codes)-i-1)) > w {
+			break
+		}
+		items = append(items, item)
+	}
+	return fit(commaList(items)+andMore(len(codes)-len(items)), w)
+}
+
+// fitMethod truncates a method to width w at its start, because the methods of a service differ only at the end.
+func fitMethod(method string, w int) string {
+	excess := width(method) - w
+	if excess <= 0 {
+		return method
+	}
+	for i, r := range method {
+		if excess < 0 { // the ellipsis takes a cell too
+			return "…" + method[i:]
+		}
+		excess -= runeWidth(r)
+	}
+	return "…"
 }

@@ -2,10 +2,12 @@ package api
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 func TestParseConditionRefuses(t *testing.T) {
@@ -110,4 +112,165 @@ func FuzzParseCondition(f *testing.F) {
 		}
 		_ = c.evaluate(p)
 	})
+}
+
+func activePeer(name, verdict string) *adminpb.Peer {
+	return &adminpb.Peer{Name: name, Mode: ModeServer, State: StateAlive, Active: true, DataSync: verdict}
+}
+
+func inactivePeer(state string) *adminpb.Peer {
+	return &adminpb.Peer{Mode: ModeServer, State: state, DataSync: SyncUnknown}
+}
+
+// nodeWithData returns the snapshot of a server-mode member that holds data, and has reached a verdict on its peers.
+func nodeWithData(verdict string, peers ...*adminpb.Peer) *adminpb.Snapshot {
+	self := &adminpb.Self{
+		Network: "net", Mode: ModeServer, DataSync: verdict, DataHash: "00000000000000aa", Signature: &adminpb.Signature{Count: 3},
+	}
+	for _, peer := range peers {
+		if peer.GetActive() {
+			self.Active++
+		}
+	}
+	return &adminpb.Snapshot{Self: self, Peers: peers}
+}
+
+func TestReplicated(t *testing.T) {
+	same, off := activePeer("b", SyncSame), activePeer("c", SyncOff)
+	different, unknown := activePeer("d", SyncDifferent), activePeer("e", SyncUnknown)
+	late := activePeer("f", SyncUnknown)
+	late.State = StateLate
+	frozen := &adminpb.Peer{Name: "g", Mode: ModeServer, State: StateAlive, Unreachable: true, DataSync: SyncUnknown}
+	client := &adminpb.Peer{Mode: ModeClient, State: StateAlive}
+	networkOf24 := slices.Concat(slices.Repeat([]*adminpb.Peer{same}, 8), slices.Repeat([]*adminpb.Peer{inactivePeer(StateAlive)}, 15))
+	withoutData := func(s *adminpb.Self) { s.DataHash, s.Signature = "", nil }
+	for _, c := range []struct {
+		name     string
+		snapshot *adminpb.Snapshot
+		edit     func(*adminpb.Self)
+		met      bool
+		seen     string
+		who      []string
+		hint     string // a part of it
+	}{
+		{name: "one peer", snapshot: nodeWithData(SyncSame, same), met: true, seen: "checked 1 of 1 other member: 1 same"},
+		{
+			name: "a peer does not replicate", snapshot: nodeWithData(SyncSame, same, off), met: true,
+			seen: "checked 2 of 2 other members: 1 same, 1 not replicating",
+		},
+		{
+			name: "network of 24", snapshot: nodeWithData(SyncSame, networkOf24...), met: true,
+			seen: "checked 8 of 23 other members: 8 same; not checked: 15 alive but not active",
+		},
+		{
+			name: "absent members", met: true,
+			snapshot: nodeWithData(SyncSame,
+				same, inactivePeer(StateLate), inactivePeer(StateDead), inactivePeer(StateLeft), inactivePeer(StateEvicted)),
+			seen: "checked 1 of 4 other members: 1 same; not checked: 1 late, 1 dead, 1 left",
+		},
+		{
+			name: "a client", snapshot: nodeWithData(SyncSame, same, client), edit: func(s *adminpb.Self) { s.Clients = 1 }, met: true,
+			seen: "checked 1 of 1 other member: 1 same; not counted: 1 client-mode member",
+		},
+		{
+			name: "partial view", snapshot: nodeWithData(SyncSame, same, same), met: true,
+			edit: func(s *adminpb.Self) { s.PartialView = true },
+			seen: "checked 2 of at least 2 other members: 2 same; this node knows only part of the network",
+		},
+		{
+			name: "peers differ or are unknown", snapshot: nodeWithData(SyncDifferent, unknown, late, different, same),
+			seen: "checked 2 of 4 other members: 1 same, 1 different; not checked: 2 unknown",
+			who:  []string{"d differs", "e has no comparable hash", "f is late"}, hint: "g2g data stat on the nodes that differ",
+		},
+		{
+			name: "an active peer is not listed yet", snapshot: nodeWithData(SyncUnknown, same),
+			edit: func(s *adminpb.Self) { s.Active++ },
+			seen: "checked 1 of 2 other members: 1 same; not checked: 1 unknown", hint: "longer --timeout",
+		},
+		{
+			name: "a peer has stopped responding", snapshot: nodeWithData(SyncUnknown, same, frozen),
+			seen: "a peer has stopped responding, and may lack the data; checked 1 of 2 other members: 1 same; " +
+				"not checked: 1 alive but not active",
+			who: []string{"g is alive, unreachable"}, hint: "g2g why PEER",
+		},
+		{
+			name: "a peer is merely unreachable", snapshot: nodeWithData(SyncSame, same, frozen), met: true,
+			seen: "checked 1 of 2 other members: 1 same; not checked: 1 alive but not active",
+		},
+		{
+			name: "over capacity", snapshot: nodeWithData(SyncDifferent, different),
+			edit: func(s *adminpb.Self) { s.DataOverCapacity = true },
+			seen: "the network holds more samples than a node can store, and some may have no replica; " +
+				"checked 1 of 1 other member: 1 different",
+			who: []string{"d differs"}, hint: "back up",
+		},
+		{
+			name: "over capacity with replicas", snapshot: nodeWithData(SyncDifferent, different),
+			edit: func(s *adminpb.Self) { s.DataReplicated = true }, met: true,
+			seen: "the network holds more samples than a node can store, and each sample of this node has another copy",
+		},
+		{
+			name: "no data", snapshot: nodeWithData(SyncUnknown, unknown), edit: withoutData,
+			seen: "this node has no data; checked 0 of 1 other member; not checked: 1 unknown",
+			who:  []string{"e has no comparable hash"}, hint: "g2g data load",
+		},
+		{
+			name: "no data yet", snapshot: nodeWithData(SyncDifferent, different), edit: withoutData,
+			seen: "checked 1 of 1 other member: 1 different", who: []string{"d differs"}, hint: "longer --timeout",
+		},
+		{
+			name: "data without a hash", snapshot: nodeWithData(SyncUnknown, unknown), edit: func(s *adminpb.Self) { s.DataHash = "" },
+			seen: "this node publishes no hash of its data; checked 0 of 1 other member; not checked: 1 unknown",
+			who:  []string{"e has no comparable hash"}, hint: "must publish a hash",
+		},
+		{
+			name: "no peers", snapshot: nodeWithData(SyncUnknown),
+			seen: "this node has no peer to replicate to; checked 0 of 0 other members", hint: "g2g nominate",
+		},
+		{
+			name: "only a dead peer", snapshot: nodeWithData(SyncUnknown, inactivePeer(StateDead)),
+			seen: "this node has no active peer; checked 0 of 1 other member; not checked: 1 dead",
+		},
+		{
+			name: "no peer replicates", snapshot: nodeWithData(SyncUnknown, off),
+			seen: "no active peer replicates; checked 1 of 1 other member: 1 not replicating", hint: "on a peer, set data.rate",
+		},
+		{
+			name: "an outdated excuse", snapshot: nodeWithData(SyncUnknown, same, off),
+			seen: "a peer that does not replicate has not confirmed that since the last change; " +
+				"checked 2 of 2 other members: 1 same, 1 not replicating",
+			hint: "--timeout",
+		},
+		{
+			name: "this node does not replicate", snapshot: nodeWithData(SyncOff, same),
+			seen: `this node does not replicate, because data.rate is "0" or signature.source is "application"`,
+			hint: "g2g config set data.rate",
+		},
+		{
+			name: "client mode", snapshot: nodeWithData(SyncOff, same), edit: func(s *adminpb.Self) { s.Mode = ModeClient },
+			seen: "this node does not replicate, because it is in client mode", hint: "server-mode node",
+		},
+		{name: "not joined", snapshot: &adminpb.Snapshot{}, seen: "not in a network", hint: "g2g join"},
+		{
+			name: "evicted", snapshot: nodeWithData(SyncUnknown), edit: func(s *adminpb.Self) { s.Evicted = "evicted by b" },
+			seen: "no longer a member: evicted by b",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if c.edit != nil {
+				c.edit(c.snapshot.GetSelf())
+			}
+			condition, err := ParseCondition("replicated")
+			if err != nil {
+				t.Fatal(err)
+			}
+			o := condition.evaluate(SnapshotOf(c.snapshot))
+			if o.Met != c.met || o.Seen != c.seen || !slices.Equal(o.Who, c.who) {
+				t.Errorf("got met %v, seen %q, who %q; want %v, %q, %q", o.Met, o.Seen, o.Who, c.met, c.seen, c.who)
+			}
+			if !strings.Contains(o.hint, c.hint) {
+				t.Errorf("got the hint %q, want one with %q", o.hint, c.hint)
+			}
+		})
+	}
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -127,3 +129,117 @@ func unsupported(dir, release string) error {
 		Code: cli.ExitFailed, Outdated: true,
 	}
 }
+
+const (
+	restartAdvice = "restart it with this version of g2g"
+	// versionTime keeps a node that hangs from delaying the report of an error.
+	versionTime = 2 * time.Second
+)
+
+// Release returns the version of g2g that the node runs, or "" if it does not answer or report one.
+func (c *Client) Release(ctx context.Context) string {
+	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
+	return s.GetSelf().GetRelease()
+}
+
+// Outdated returns the advice to restart the node if it runs an earlier release than this binary,
+// as after the binary was replaced. Otherwise, or if the node does not answer, it returns "".
+func (c *Client) Outdated(ctx context.Context) string {
+	running, own := c.Release(ctx), cli.BuildVersion().Version
+	if !health.Before(running, own) {
+		return ""
+	}
+	if c.On != nil {
+		return fmt.Sprintf("%s runs g2g %s, which may lack what you asked for", c.On.Name, running)
+	}
+	return fmt.Sprintf("the node still runs g2g %s, which may lack what you asked for; %s (%s)", running, restartAdvice, own)
+}
+
+// Explain adds the advice of [Client.Outdated] to the hint of an error that an earlier release may have caused. Such a
+// node cannot distinguish a newer feature from a mistake, so the advice applies to any general failure, usage error or
+// failed lookup.
+func (c *Client) Explain(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	f := cli.Explain(err)
+	if f.Mute || f.Outdated || !slices.Contains([]int{cli.ExitFailed, cli.ExitUsage, cli.ExitNobody}, f.Code) {
+		return err
+	}
+	advice := c.Outdated(ctx)
+	if advice == "" {
+		return err
+	}
+
+	if c.On == nil {
+		f.Why = OrTooOld(f.Why, "this command")
+	}
+	if f.Hint != "" {
+		f.Hint += "; "
+	}
+	f.Hint += advice
+	f.Outdated = true
+	return &f
+}
+
+// firstToRefuse is the first release whose nodes refuse members before oldestSupported.
+const firstToRefuse = "v0.9.0"
+
+// CheckUpgrade returns an error if this release would refuse members that the node running in dir accepts. Such an upgrade
+// could lock out an operator who logs in through one of them. CheckUpgrade returns nil if no node is running.
+func CheckUpgrade(ctx context.Context, dir string) error {
+	node, err := Dial(ctx, dir)
+	if errors.Is(err, ErrNoNode) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+
+	p, err := node.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	release := p.Self.Status.Release
+	peers := slices.DeleteFunc(p.Peers, isEvicted)
+
+	switch {
+	case len(peers) == 0 || p.Self.Status.Evicted != "": // it has no one to lose
+		return nil
+	case isUnsupported(release):
+		return unsupported(dir, release)
+	case health.Before(release, firstToRefuse):
+		return checkMembersSupported(ctx, node, peers)
+	}
+	return nil
+}
+
+// checkMembersSupported returns an error that names the members before 0.8, among the node's peers and beyond its view.
+// Those that are not running count too, because they would be refused when they return.
+func checkMembersSupported(ctx context.Context, node *Client, peers []PeerView) error {
+	members, err := node.Members(ctx, &adminpb.MembersRequest{})
+	if err != nil && !cannotLookUp(err) {
+		return err
+	}
+
+	var names []string
+	for _, peer := range slices.Concat(peers, members.Peers) {
+		if peer.Release == "" && !isEvicted(peer) { // member records name the release from 0.8 on
+			names = append(names, peer.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	// The remedy is no hint, because g2g restart passes on only the reason.
+	slices.Sort(names)
+	return &cli.Failure{
+		Why: fmt.Errorf("this release would refuse the members that run a release before 0.8: %s; upgrade them to 0.8 first, "+
+			"or run g2g forget or g2g evict for those that will not return", cli.ListFirst(slices.Compact(names))),
+		Code: cli.ExitFailed,
+	}
+}
+
+func isEvicted(p PeerView) bool { return p.State == StateEvicted }

@@ -2,17 +2,20 @@ package inspect
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -338,4 +341,187 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "DEPTH", Wide: true, Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
 		{Title: "ID", Wide: true, Need: hasNamesakes, Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
 	},
+}
+
+// printAllPeers lists the members of the whole network. It fails after printing if the list may be
+// incomplete.
+func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice) error {
+	req := &adminpb.MembersRequest{Tags: map[string]string{}}
+	for _, term := range choice.filters { // members apply exact tag filters themselves, which keeps the result small
+		if key, value, exact := strings.Cut(term.Value, "="); exact && term.Key == api.TagFilterKey {
+			req.Tags[key] = value
+		}
+	}
+
+	var p api.Snapshot
+	var members api.MembersView
+	var rolesUnknown []string
+	err := api.Call(ctx, a, func(node *api.Client) (err error) {
+		p, err = node.Snapshot(ctx)
+		if err == nil {
+			members, err = node.Members(ctx, req)
+		}
+		if err == nil {
+			rolesUnknown, err = addRoles(ctx, node, p, members.Peers)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	peers := choice.of(members.Peers)
+	switch err := choice.write(a.Out, f, p, peers); {
+	case err != nil:
+		return err
+	case !members.Complete:
+		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
+	case len(rolesUnknown) > 0 && (api.FiltersUseRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
+		return &cli.Failure{
+			Why:  fmt.Errorf("cannot verify the roles of %s: no member reported their admissions", cli.ListFirst(rolesUnknown)),
+			Code: cli.ExitUnreachable,
+		}
+	case len(peers) == 0 && choice.mustMatch:
+		return &cli.Failure{
+			Why: errors.New("no peers match the filter"), Hint: "run g2g peers --all for the full list", Code: cli.ExitNobody,
+		}
+	}
+	return nil
+}
+
+// addRoles sets the roles of the peers, and returns the names of those whose roles remain unknown. The snapshot p
+// has the roles of the peers in the node's view. For any other peer, addRoles asks the network for its admissions,
+// because members do not report admission chains with their state.
+func addRoles(ctx context.Context, node *api.Client, p api.Snapshot, peers []api.PeerView) (unknown []string, err error) {
+	var list api.AdmissionList
+	roles := map[string][]string{p.Self.ID: p.Self.Status.Roles}
+	for _, peer := range p.Peers {
+		roles[peer.ID] = peer.Roles
+	}
+	if p.Self.RolesState != "" && slices.ContainsFunc(peers, func(peer api.PeerView) bool { return roles[peer.ID] == nil }) {
+		list, err = node.Admissions(ctx, "")
+	}
+	for _, m := range list.Members {
+		roles[m.ID] = m.Roles
+	}
+	for i, peer := range peers {
+		peers[i].Roles = cli.NonNil(roles[peer.ID])
+		if roles[peer.ID] == nil {
+			unknown = append(unknown, peer.Name)
+		}
+	}
+	return unknown, err
+}
+
+func hasRoles(p api.PeerView) bool { return len(p.Roles) > 0 }
+
+// printAdmitted lists every known member, running or not. It fails after printing if some members
+// could not be asked.
+func printAdmitted(ctx context.Context, a *cli.App, f string) error {
+	list, err := api.Ask(ctx, a, func(node *api.Client) (api.AdmissionList, error) { return node.Admissions(ctx, "") })
+	if err != nil {
+		return err
+	}
+	if err := api.AdmissionListing(time.Now(), false).Write(a.Out, f, list.Members); err != nil {
+		return err
+	}
+	return list.ReportGaps(a)
+}
+
+// printEvicted lists the evictions in force. It warns of those that have no effect, and if the list may be out of
+// date.
+func printEvicted(ctx context.Context, a *cli.App, f string) error {
+	var list api.RevocationList
+	var p api.Snapshot
+	err := api.Call(ctx, a, func(node *api.Client) (err error) {
+		if list, err = node.VerifiedRevocations(ctx); err == nil {
+			p, err = node.Snapshot(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	all := list.Records
+	if why := p.Self.Status.Evicted; why != "" {
+		a.Warn("the list may be out of date, because this node is no longer a member: %s", why)
+	} else if list.Gap != "" {
+		a.Warn("cannot rule out that a listed node regains access: %s", list.Gap)
+	}
+
+	for _, r := range all {
+		if r.Status == api.Void {
+			a.Warn("%s has access although %s evicted it: %s", withAccess(r), signerOf(r), r.WhyVoid)
+		}
+	}
+	for _, warning := range list.Warnings {
+		a.Warn("%s", warning)
+	}
+
+	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
+}
+
+// withAccess names the member or token that has access in spite of a void record.
+func withAccess(r api.RevocationView) string {
+	target := r.Label()
+	if r.ID == "" {
+		target = evictionTarget(r) // a token's label would read like the name of a member
+	}
+	if r.WhyVoid != api.SignerEvicted || len(r.Members) == 0 {
+		return target
+	}
+	return fmt.Sprintf("%s, which joined through %s,", r.Members[0], target)
+}
+
+// signerOf returns the name or short ID of the signer of a revocation record.
+func signerOf(r api.RevocationView) string {
+	if r.By == "" {
+		return "the founder key"
+	}
+	return cmp.Or(r.ByName, cli.ShortID(r.By))
+}
+
+var revocationListing = cli.Listing[api.RevocationView]{
+	Name: api.RevocationView.Label,
+	Columns: []cli.Column[api.RevocationView]{
+		{Title: "NAME", Cell: func(r api.RevocationView) string { return r.Name }},
+		{Title: "TARGET", Brief: evictionTarget, Cell: func(r api.RevocationView) string {
+			if r.Kept > 0 {
+				return evictionTarget(r) + ", kept branches: " + keptBranches(r)
+			}
+			return evictionTarget(r)
+		}},
+		{Title: "BY", Cell: signerOf},
+		{Title: "REASON", Wide: true, Cell: evictionReason},
+		{
+			Title: "WHEN", Spare: 1, Cell: func(r api.RevocationView) string { return cli.Moment(r.Time) },
+			Brief: func(r api.RevocationView) string { return cli.Date(r.Time) },
+		},
+		{Title: "STATUS", Cell: func(r api.RevocationView) string { return r.Status }},
+		{Title: "ALSO EVICTS", Wide: true, Cell: alsoEvicts},
+	},
+	Notes: []cli.Column[api.RevocationView]{
+		{Title: "reason", Cell: evictionReason},
+		{Title: "kept branches", Cell: keptBranches},
+		{Title: "also evicts", Cell: func(r api.RevocationView) string { return strings.ReplaceAll(alsoEvicts(r), ",", ", ") }},
+	},
+}
+
+// evictionTarget names the token or node that a record evicts.
+func evictionTarget(r api.RevocationView) string {
+	if r.ID == "" {
+		return "token " + r.TokenID
+	}
+	return "node " + cli.ShortID(r.ID)
+}
+
+func keptBranches(r api.RevocationView) string { return countText(r.Kept) }
+
+func evictionReason(r api.RevocationView) string { return r.Reason }
+
+// alsoEvicts names the first few members that lose access with the target, and counts the rest.
+func alsoEvicts(r api.RevocationView) string {
+	named := r.Members[:min(len(r.Members), cli.MaxNamed)]
+	return health.AndMore(cli.List(named), r.MemberCount-len(named))
 }

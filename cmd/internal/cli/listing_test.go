@@ -1,6 +1,8 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestShorten(t *testing.T) {
 	for _, c := range []struct {

@@ -2,12 +2,27 @@ package members
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/pki"
 )
+
+// The warning about a closed registration port needs a route, so a host name and an address with a route must have one.
+func TestHasRoute(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	for _, address := range []string{listener.Addr().String(), "relay.invalid:7402"} {
+		if !hasRoute(address) {
+			t.Errorf("hasRoute(%q) = false, want true", address)
+		}
+	}
+}
 
 func TestRegisterAddressesIncludeRelays(t *testing.T) {
 	s := api.StatusView{RegisterAddress: "[::]:7402"}
