@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/text"
 )
 
 // Help returns the text of the help topic that describes the configuration file and its settings.
@@ -60,4 +62,9 @@ func (k Key) shownDefault() string {
 		return "none"
 	}
 	return k.Default
+}
+
+// wrap breaks a paragraph between words into lines of at most width characters that start with prefix.
+func wrap(prefix, paragraph string, width int) string {
+	return prefix + strings.Join(text.Wrap(paragraph, width-len(prefix)), "\n"+prefix) + "\n"
 }
