@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // drawTitle draws the title bar, which shows what is being watched and whether the data is current.
@@ -73,7 +75,7 @@ func (s *scene) liveness(wide bool) []word {
 	case s.stale():
 		return []word{{bold | bad, "✗ NODE SILENT, last data " + seconds(s.now.Sub(s.link.updatedAt)) + " old"}}
 	}
-	return []word{{good, "● live "}, {dim, intervalText(s.ui.interval)}}
+	return []word{{good, "● live "}, {dim, health.InDays(s.ui.interval)}}
 }
 
 // downText reports the age of the data and the time of the next connection attempt.
@@ -97,11 +99,6 @@ func (s *scene) downText(wide bool) string {
 	return text + " now"
 }
 
-// intervalText formats an interval without trailing zero units.
-func intervalText(d time.Duration) string {
-	return strings.TrimSuffix(strings.TrimSuffix(d.String(), "0s"), "m0")
-}
-
 // titleRight returns the right end of the title bar: the hint if there is one, and otherwise the uptime,
 // whether actions are allowed, and the time.
 func (s *scene) titleRight(w int) []word {
@@ -111,7 +108,7 @@ func (s *scene) titleRight(w int) []word {
 	}
 	var words []word
 	if s.snap != nil && w >= 100 {
-		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
+		words = append(words, word{dim, "up " + health.Span(health.Millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
 	if s.ui.hint != "" && s.snap != nil && s.link.on == nil && s.ui.cursor != "" {
 		selected := s.snap.named(s.ui.cursor)
@@ -139,4 +136,33 @@ func drawFooter(a area, s *scene) {
 		return
 	}
 	drawKeys(a, s.ui.keys.shortHelp(s))
+}
+
+// tabs holds the label of each page, with its key.
+var tabs = [...]string{overviewPage: "1 Overview", peerPage: "2 Peer", eventsPage: "3 Events", servicesPage: "4 Services", tokensPage: "5 Tokens"}
+
+// drawTabs draws the tab bar. Without colors, brackets mark the current page.
+func drawTabs(a area, s *scene) {
+	x := 0
+	for p, label := range tabs {
+		switch {
+		case page(p) != s.ui.page:
+			x = a.words(x, 0, []word{{bold, " " + label[:1]}, {dim, label[1:] + " "}})
+		case s.renderer.colored():
+			x = a.put(x, 0, reverse|bold, " "+label+" ")
+		default:
+			x = a.put(x, 0, plain, "["+label+"]")
+		}
+	}
+}
+
+// tabAt returns the page whose tab covers column x.
+func tabAt(x int) (page, bool) {
+	for p, label := range tabs {
+		x -= len(label) + 2 // a space or a bracket on each side
+		if x < 0 {
+			return page(p), true
+		}
+	}
+	return 0, false
 }

@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/text"
 )
 
 // Help returns the text of the help topic that describes the configuration file and its settings.
@@ -62,16 +64,7 @@ func (k Key) shownDefault() string {
 	return k.Default
 }
 
-// wrap breaks text between words into lines of at most width bytes that start with prefix.
-func wrap(prefix, text string, width int) string {
-	var b strings.Builder
-	line := prefix
-	for word := range strings.FieldsSeq(text) {
-		if len(line) > len(prefix) && len(line)+len(word) > width {
-			b.WriteString(strings.TrimRight(line, " ") + "\n")
-			line = prefix
-		}
-		line += word + " "
-	}
-	return b.String() + strings.TrimRight(line, " ") + "\n"
+// wrap breaks a paragraph between words into lines of at most width characters that start with prefix.
+func wrap(prefix, paragraph string, width int) string {
+	return prefix + strings.Join(text.Wrap(paragraph, width-len(prefix)), "\n"+prefix) + "\n"
 }

@@ -215,17 +215,17 @@ func skewText(offsetMS int64) string {
 			return fmt.Sprint(int64(offset/unit.length), unit.symbol, direction)
 		}
 	}
-	return cli.Span(maxSkew) + direction
+	return health.Span(maxSkew) + direction
 }
 
 // coverage says which members the report covers.
 func (r *networkReport) coverage() string {
-	text := fmt.Sprintf("%d of %s checked", r.servers-r.unchecked-r.dead, cli.Count(r.servers, "server"))
+	text := fmt.Sprintf("%d of %s checked", r.servers-r.unchecked-r.dead, health.Count(r.servers, "server"))
 	if r.Left > 0 {
 		text += fmt.Sprintf("; %d more left the network", r.Left)
 	}
 	if r.Clients > 0 {
-		text += "; " + cli.Count(r.Clients, "client") + " cannot be checked"
+		text += "; " + health.Count(r.Clients, "client") + " cannot be checked"
 	}
 	return text
 }
@@ -236,16 +236,16 @@ func (r *networkReport) verdict() error {
 	gap := ""
 	switch {
 	case r.unchecked > 0:
-		gap = cli.Count(r.unchecked, "server") + " could not be checked"
+		gap = health.Count(r.unchecked, "server") + " could not be checked"
 	case !r.Exhaustive:
 		gap = "some members may be missing: this node is isolated, a member did not pass on all answers, or they exceeded a size limit"
 	}
 
 	switch {
 	case len(problems) > 0 && gap != "":
-		return &cli.Failure{Why: fmt.Errorf("%s, and %s", cli.Count(len(problems), "problem"), gap), Code: cli.ExitUnhealthy}
+		return &cli.Failure{Why: fmt.Errorf("%s, and %s", health.Count(len(problems), "problem"), gap), Code: cli.ExitUnhealthy}
 	case len(problems) > 0:
-		return &cli.Failure{Why: errors.New(cli.Count(len(problems), "problem")), Code: cli.ExitUnhealthy}
+		return &cli.Failure{Why: errors.New(health.Count(len(problems), "problem")), Code: cli.ExitUnhealthy}
 	case gap != "":
 		return &cli.Failure{Why: errors.New(gap), Code: cli.ExitUnreachable}
 	}
@@ -278,4 +278,67 @@ func someMembers(f Finding) string {
 		text += fmt.Sprintf(",+%d", others)
 	}
 	return text
+}
+
+// checkMember implements g2g doctor --on. It must run only the checks that read the member's replies, because any other
+// would examine this machine.
+func checkMember(ctx context.Context, a *cli.App, node *api.Client, format string) error {
+	p, err := node.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+
+	s := p.Self.Status
+	d := &doctor{a: a, on: node.On}
+	d.ok("node", "%s is running g2g %s, uptime %s", s.Name, s.Release, health.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
+	d.diagnosis(p)
+	d.certificate(p)
+	d.membership(p)
+	d.addresses(ctx, s)
+
+	member := s.Evicted == ""
+	if member {
+		d.relays(s)
+		d.peerStates(p)
+		d.seeds(ctx, node)
+		d.recordedRules(p)
+	}
+	d.events(ctx, node, member)
+
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+
+	for i, f := range d.found {
+		d.found[i].Hint = d.on.Says(f.Hint)
+	}
+	d.warn("unchecked", "for these, run g2g doctor on the machine of "+node.On.Name,
+		"not checked: files, settings, ports, DNS, pings, data dimensions, limits on records, and tests of routes and forwards")
+	if err := WriteFindings(a.Out, format, d.found); err != nil {
+		return err
+	}
+	return cmp.Or(d.verdict(), d.callErr) // the member may have been lost halfway
+}
+
+// recordedRules reports the routes and forwards whose last check or call has failed. The node's findings describe only the
+// first of each, and no idle forward.
+func (d *doctor) recordedRules(p api.Snapshot) {
+	explained := d.reportedKind(health.Backend)
+	for _, r := range p.Self.Routes {
+		switch {
+		case r.Drain || r.Error == "":
+		case r.Down() && explained:
+			explained = false
+		case r.Down():
+			d.problem("route", r.BackendAdvice(), "the backend for %s is down: %s", r.Service, r.Error)
+		default:
+			d.warn("route", r.BackendAdvice(), "the backend for %s failed its last health check: %s", r.Service, r.Error)
+		}
+	}
+
+	for _, f := range p.Self.Forwards {
+		if c, failing := f.Failure(); failing && !d.reportedKind(health.Forward) {
+			d.warn("forward", c.Advice, "%s is idle, but would fail: %s", f.Service, c)
+		}
+	}
 }
