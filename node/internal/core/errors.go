@@ -6,7 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/transport"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -57,6 +56,3 @@ func (a also) Unwrap() []error { return []error{a.error, a.kind} }
 func NotMember(why string) error {
 	return Also(fmt.Errorf("this node is no longer a member: %s", why), ErrRefused)
 }
-
-// PlainError returns the text of a call's error without gRPC's prefixes and quoting.
-func PlainError(err error) string { return base.PlainError(err) }

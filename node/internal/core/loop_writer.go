@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -348,4 +349,131 @@ func (l *Loop) FinalFlush() error {
 		l.Log.Error("stopping without saving the latest state", "error", err)
 	}
 	return nil
+}
+
+// A batch is one write of the node's state, together with everything that waits for it.
+type batch struct {
+	// What to write. These fields do not change once the write has started.
+	save  gossip.Save
+	whole bool          // write the machine's whole state instead of save
+	seeds []gossip.Seed // nil if unchanged
+
+	// Set by the writer before it closes written.
+	err      error
+	seedsErr error
+	written  chan struct{}
+
+	// What waits for the write. Owned by the event loop.
+	operations int
+	records    bool      // it changes access records
+	hastenedAt time.Time // when a caller first needed it; see writer.postpones
+	withheld   gossip.Withheld
+	sends      []gossip.Send
+	events     []gossip.Event
+
+	// Set by the event loop before it closes done.
+	result error
+	done   chan struct{}
+}
+
+func newBatch() *batch { return &batch{written: make(chan struct{}), done: make(chan struct{})} }
+
+func (b *batch) completed() bool { return base.IsClosed(b.done) }
+
+// hasten marks the batch as one that a caller waits for, so that its write is not postponed. It returns b, which may be
+// nil.
+func (b *batch) hasten() *batch {
+	if b != nil && b.hastenedAt.IsZero() {
+		b.hastenedAt = time.Now()
+	}
+	return b
+}
+
+// wait blocks until the batch is complete, and returns the result of its write. A nil batch is
+// complete. The event loop must not call wait.
+func (b *batch) wait(ctx context.Context) error {
+	if b == nil {
+		return nil
+	}
+	select {
+	case <-b.done:
+		return b.result
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// merge adds later changes, so that writing the batch has the same result as writing each in turn.
+func (b *batch) merge(s gossip.Save) {
+	b.records = b.records || changesAccess(&s)
+	if s.Own != nil || s.HeardChanged {
+		b.hasten()
+	}
+	if !b.whole {
+		merged := b.save.Merge(s)
+		b.whole = !merged
+	}
+	if b.whole {
+		b.save = gossip.Save{} // the whole state includes these changes
+	}
+}
+
+// moveIf moves the elements that match from one slice to the end of another, keeping their order.
+func moveIf[T any](to, from *[]T, match func(T) bool) {
+	*from = slices.DeleteFunc(*from, func(v T) bool {
+		if !match(v) {
+			return false
+		}
+		*to = append(*to, v)
+		return true
+	})
+}
+
+// DiskDelayWindow is how long a finished write counts toward the reported disk delay.
+const DiskDelayWindow = time.Minute
+
+// writeLatency tracks how long the node's writes take. It is safe for concurrent use.
+type writeLatency struct {
+	mu      sync.Mutex
+	begun   time.Time       // of the write in progress; zero if there is none
+	slowest []finishedWrite // in the window; each is later and faster than the one before it
+}
+
+type finishedWrite struct {
+	at   time.Time
+	took time.Duration
+}
+
+func (l *writeLatency) begin(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.begun = now
+}
+
+func (l *writeLatency) end(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	took := now.Sub(l.begun)
+	// An earlier write that was no slower than this one can never be the worst again.
+	l.slowest = slices.DeleteFunc(l.slowest, func(w finishedWrite) bool {
+		return w.took <= took || now.Sub(w.at) >= DiskDelayWindow
+	})
+	l.slowest = append(l.slowest, finishedWrite{now, took})
+	l.begun = time.Time{}
+}
+
+// worst returns the age of the write in progress or the duration of the slowest recent write,
+// whichever is longer.
+func (l *writeLatency) worst(now time.Time) (d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.begun.IsZero() {
+		d = now.Sub(l.begun)
+	}
+	for _, w := range l.slowest {
+		if now.Sub(w.at) < DiskDelayWindow {
+			d = max(d, w.took)
+		}
+	}
+	return d
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base"
 	"github.com/g2g-net/g2g/node/internal/core"
 	"github.com/g2g-net/g2g/node/internal/gossip"
 	"github.com/g2g-net/g2g/pki"
@@ -21,7 +22,7 @@ func (n *Instance) Ping(ctx context.Context, id pki.ID, count int, report func(t
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.Self.Ping(ctx, id); err != nil {
-		return core.Also(fmt.Errorf("ping: %w: %s", core.ErrUnreachable, core.PlainError(err)), err)
+		return core.Also(fmt.Errorf("ping: %w: %s", core.ErrUnreachable, base.PlainError(err)), err)
 	}
 	guardedReport := func(rtt time.Duration, pingErr error) (err error) {
 		defer n.Panics.Catch("Ping callback", &err)

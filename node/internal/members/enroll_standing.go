@@ -91,10 +91,10 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 	defer cancel()
 	switch _, err := transport.Ping(ctx, conn); {
 	case transport.Refused(err):
-		return fmt.Errorf("%w: %s", transport.ErrRefused, core.PlainError(err))
+		return fmt.Errorf("%w: %s", transport.ErrRefused, base.PlainError(err))
 	case err != nil:
 		// The handshake has succeeded, so the member is probably overloaded. ErrCrowded makes joinAt retry.
-		return fmt.Errorf("%w: %s (%w)", transport.ErrUnreachable, core.PlainError(err), transport.ErrCrowded)
+		return fmt.Errorf("%w: %s (%w)", transport.ErrUnreachable, base.PlainError(err), transport.ErrCrowded)
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 		state.warnAt, state.remedy = now.Add(isolatedFor), remedyCount
 	}
 	if r := remedyFor(err); r < state.remedy {
-		state.remedy, state.why = r, core.PlainError(err)
+		state.remedy, state.why = r, base.PlainError(err)
 	}
 
 	if now.Before(state.warnAt) {
