@@ -93,10 +93,10 @@ func TestClientModeMember(t *testing.T) {
 			if slices.ContainsFunc(p.Gossip.Order, func(o gossip.Place) bool { return o.ID == client.ID() }) || len(p.Gossip.Order) != 1 {
 				t.Errorf("%s has the query order %v, want only the other server", server.name, p.Gossip.Order)
 			}
-			if server.alivePeers() != 1 || p.Gossip.Bound.N != 2 || slices.Contains(p.Gossip.Active, client.ID()) ||
+			if server.alivePeers() != 1 || p.Gossip.Threshold.N != 2 || slices.Contains(p.Gossip.Active, client.ID()) ||
 				!p.Gossip.Converged {
 				t.Errorf("%s: got %d alive peers, network size %d, active peers %v, converged %t; want 1, 2, no client, true",
-					server.name, server.alivePeers(), p.Gossip.Bound.N, p.Gossip.Active, p.Gossip.Converged)
+					server.name, server.alivePeers(), p.Gossip.Threshold.N, p.Gossip.Active, p.Gossip.Converged)
 			}
 		}
 

@@ -160,7 +160,7 @@ func situation(p gossip.Peer) string {
 		add(true, string(p.Verdict.Cause))
 	}
 	add(p.State == view.Alive && p.Limit > 0 && p.Age > p.Limit, "past")
-	add(p.State == view.Alive && p.Own == 0, "unmonitored")
+	add(p.State == view.Alive && p.Interval == 0, "unmonitored")
 	add(p.Limit == 0, "unlimited")
 	add(p.Limit >= 10*time.Second, "slow") // such figures have other units
 	add(p.State != view.Alive && p.Limit == p.DirectLimit, "direct")
@@ -266,7 +266,7 @@ func agrees(p gossip.Peer, command, output string) error {
 		got, found = figures{parse(m[1]), parse(m[2])}, true
 	}
 
-	unmonitored := p.State == view.Alive && p.Own == 0 && command == "why"
+	unmonitored := p.State == view.Alive && p.Interval == 0 && command == "why"
 	needsFigures := decidedByAge(p) && !p.Recovery.Resumed || p.State == view.Alive && p.Limit > 0 && !unmonitored
 	switch {
 	case !found && needsFigures:

@@ -31,7 +31,7 @@ func pollAges(w *world, until time.Duration) agePolls {
 				}
 				polls.worstRatio = max(polls.worstRatio, float64(p.Age)/float64(p.Limit))
 			}
-			polls.mean, polls.limit = s.Bound.Mean, s.Bound.Limit
+			polls.mean, polls.limit = s.Threshold.Mean, s.Threshold.Limit
 		}
 	}
 	return polls

@@ -27,7 +27,7 @@ type Member struct {
 	ID       pki.ID
 	Capacity int
 	Confirms bool // it says which samples it holds
-	Offers   bool // it answers an [transfers.Offer]
+	Offers   bool // it answers a [transfers.Offer]
 }
 
 // SetMembers tells the store about the other members. A full store saves them, so that it keeps the same share while

@@ -117,7 +117,7 @@ func (w world) snapshot(t testing.TB) core.Snapshot {
 			Peers: []gossip.Peer{bob, dan, carol}, Active: []pki.ID{w.carol.ID()}, Observed: []string{"10.0.0.1"},
 			Disagree: []pki.ID{w.carol.ID(), w.founder.ID()}, Isolated: true,
 			Nominations: []records.SignedNomination{{Nomination: w.nomination(w.serverToken)}, {Nomination: w.nomination(w.danToken)}},
-			Bound:       liveness.Threshold{Limit: 10 * time.Second, N: 1, Mean: 1500 * time.Microsecond, StdDev: time.Millisecond, Stretch: 2.5, Floor: 2 * time.Second},
+			Threshold:   liveness.Threshold{Limit: 10 * time.Second, N: 1, Mean: 1500 * time.Microsecond, StdDev: time.Millisecond, Stretch: 2.5, Floor: 2 * time.Second},
 		},
 		ID: w.ada.ID(), Name: "ada", Genesis: w.genesis, Chain: w.adaChain, Version: "v0.1.0",
 		Started: noon.Add(-time.Hour), Now: noon.Add(time.Second),

@@ -73,7 +73,7 @@ func verdictOf(peer gossip.Peer) *adminpb.Verdict {
 		return nil
 	}
 	return &adminpb.Verdict{
-		TimeMs: unixMillis(v.At), Cause: string(v.Cause), AgeMs: millis(v.Age), LimitMs: millis(v.Limit), OwnMs: millis(v.Own),
+		TimeMs: unixMillis(v.At), Cause: string(v.Cause), AgeMs: millis(v.Age), LimitMs: millis(v.Limit), OwnMs: millis(v.Interval),
 		Failures: count(v.Failures), Witnesses: count(v.Witnesses), Resumed: peer.Recovery.Resumed, HoldMs: millis(peer.Recovery.Hold),
 	}
 }

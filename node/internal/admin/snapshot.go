@@ -144,13 +144,13 @@ func selfOf(p core.Snapshot) *adminpb.Self {
 		self.Offers = offersOf(g.MemberRecord.AllOffers())
 	}
 
-	self.AllowanceMs = millis(g.Bound.Slack)
-	self.LimitMs = millis(g.Bound.Limit)
-	self.LimitN = count(g.Bound.N)
-	self.FloorMs = millis(g.Bound.Floor)
-	self.Stretch = g.Bound.Stretch
-	self.MeanMs = floatMillis(g.Bound.Mean)
-	self.SdMs = floatMillis(g.Bound.StdDev)
+	self.AllowanceMs = millis(g.Threshold.Slack)
+	self.LimitMs = millis(g.Threshold.Limit)
+	self.LimitN = count(g.Threshold.N)
+	self.FloorMs = millis(g.Threshold.Floor)
+	self.Stretch = g.Threshold.Stretch
+	self.MeanMs = floatMillis(g.Threshold.Mean)
+	self.SdMs = floatMillis(g.Threshold.StdDev)
 
 	self.Leaf = certificateOf(p.Certificate)
 	self.Signature = ownSignatureOf(p)
@@ -232,7 +232,7 @@ func peerOf(p core.Snapshot, peer gossip.Peer, relays relayIndex) *adminpb.Peer 
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
 		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(currentAge(p, peer.Age)), DelayMs: millis(peer.Delay),
-		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses),
+		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Interval), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses),
 		Failures: count(peer.Failures), Suspect: peer.Suspect,
 		Sequence: peer.HeartbeatSequence, Leaf: cert, Services: peer.Seeds, Serves: peer.Serves,
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/transport"
@@ -55,4 +58,27 @@ func (a also) Unwrap() []error { return []error{a.error, a.kind} }
 // NotMember returns the error for an operation on a node that has lost its membership.
 func NotMember(why string) error {
 	return Also(fmt.Errorf("this node is no longer a member: %s", why), ErrRefused)
+}
+
+// ReasonDomain is the domain of a google.rpc.ErrorInfo that holds a [reason.Code]. It differs from that of the
+// refusals of package grpcx, in which every reason means a membership refusal.
+const ReasonDomain = "g2g.admin"
+
+// HasReason reports whether code is among the reasons for err. It also works on the status errors that clients of the
+// admin API receive.
+func HasReason(err error, code reason.Code) bool {
+	if err == nil {
+		return false
+	}
+
+	sent := reason.Of(err)
+	for _, detail := range status.Convert(err).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == ReasonDomain {
+			sent = reason.Code(info.GetReason())
+		}
+		if sent == code {
+			return true
+		}
+	}
+	return errors.Is(err, code) || code.Explains(sent, err.Error())
 }

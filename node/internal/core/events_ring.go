@@ -23,7 +23,7 @@ const (
 // KindGap is the kind of the event that replaces events dropped because a reader fell behind.
 const KindGap gossip.Kind = "gap"
 
-// A LoggedEvent is an [gossip.Event] with a sequence number and a timestamp.
+// A LoggedEvent is a [gossip.Event] with a sequence number and a timestamp.
 type LoggedEvent struct {
 	gossip.Event
 	Seq  uint64 // consecutive, starting at 1

@@ -29,11 +29,6 @@ const (
 
 var errUnsaved = errors.New("this node's disk is slow or not writable, so a crash would undo its latest evictions and changes of roles")
 
-// changesAccess reports whether s saves evictions, certificate revocations or grants.
-func changesAccess(s *gossip.Save) bool {
-	return s.Changed[gossip.Revocations] || s.Changed[gossip.CertRevocations] || s.Changed[gossip.Grants]
-}
-
 // lastRecords returns the newest pending batch with access records, or nil.
 func (w *writer) lastRecords() *batch {
 	for _, b := range [...]*batch{w.queued, w.writing} {

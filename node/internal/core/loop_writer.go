@@ -405,7 +405,7 @@ func (b *batch) wait(ctx context.Context) error {
 
 // merge adds later changes, so that writing the batch has the same result as writing each in turn.
 func (b *batch) merge(s gossip.Save) {
-	b.records = b.records || changesAccess(&s)
+	b.records = b.records || s.ChangesAccess()
 	if s.Own != nil || s.HeardChanged {
 		b.hasten()
 	}

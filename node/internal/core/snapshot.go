@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// A Snapshot is a snapshot of a node's state, to which each subsystem adds its part. Callers must not modify it.
+// A Snapshot holds a node's state, to which each subsystem adds its part. Callers must not modify it.
 type Snapshot struct {
 	Gossip          *gossip.Snapshot                 // peers and gossip state; nil before joining
 	ID              pki.ID                           // this node's ID

@@ -198,7 +198,7 @@ func admitCommand(s *script, a *testNode, args []string) {
 			s.printf("refused (proven %t): %s", refusal.Proven, refusal.Reason)
 			return
 		}
-		s.printf("%s is admitted in %s mode, %d links deep; %d claims saved", args[1], chain.Mode(), chain.Depth(), len(a.records.tokens.Claims()))
+		s.printf("%s is admitted in %s mode, %d links deep; %d claims saved", args[1], chain.Mode(), chain.Depth(), len(a.records.nominations.Claims()))
 	})
 }
 
@@ -219,7 +219,7 @@ func revokeCommand(s *script, a *testNode, args []string) {
 
 // nominationsCommand implements "nominations a", which prints the nominations that a holds.
 func nominationsCommand(s *script, a *testNode, _ []string) {
-	list := slices.Clone(a.records.tokens.Nominations())
+	list := slices.Clone(a.records.nominations.Nominations())
 	name := func(n records.SignedNomination) string { return s.replaceIDs(n.TokenID().String()) }
 	slices.SortFunc(list, func(x, y records.SignedNomination) int { return cmp.Compare(name(x), name(y)) })
 	for _, n := range list {

@@ -48,7 +48,7 @@ func (m *Machine) SampleHolders() (holders []SampleHolder) {
 		}
 		h := SampleHolder{
 			Candidate: m.candidate(e), State: e.State, Incarnation: e.Incarnation, Active: e.Active,
-			Offers: e.Features&view.FeatureOffers != 0, Reachable: e.State == view.Alive && !e.Unreachable,
+			Offers: e.Features&view.FeatureSampleOffers != 0, Reachable: e.State == view.Alive && !e.Unreachable,
 		}
 		h.Distant = true
 		if e.Summary != nil {

@@ -48,7 +48,7 @@ func expectNoFalseVerdicts(t *testing.T, liar *testNode, honest []*testNode) {
 
 // failureThreshold returns the heartbeat age above which the node considers a peer late.
 func (tn *testNode) failureThreshold() time.Duration {
-	bound, _ := tn.detector.Judgement()
+	bound, _ := tn.detector.Threshold()
 	return bound.Limit
 }
 

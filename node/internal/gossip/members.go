@@ -93,7 +93,7 @@ func (m *Machine) rebuildTrust() {
 			epochs[a.ID] = a.MinEpoch
 		}
 	}
-	m.records.revoked.Raise(epochs)
+	m.records.certRevocations.Raise(epochs)
 	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Revocations: m.records.revocations.Set()}
 	m.effects.Trust = true
 }

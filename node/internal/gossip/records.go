@@ -28,12 +28,12 @@ type signedRecords struct {
 	part[recordsHost]
 	absent *absentMembers // knows the chains of members outside the view, and records those that this node admits
 
-	tables      [NumRecordKinds]recordTable // the operations on the five below
-	tokens      *records.NominationTable
-	revocations *records.RevocationTable
-	revoked     revoked
-	broadcasts  broadcastState
-	grants      grants
+	tables          [NumRecordKinds]recordTable // the operations on the five below
+	nominations     *records.NominationTable
+	revocations     *records.RevocationTable
+	certRevocations revoked
+	broadcasts      broadcastState
+	grants          grants
 
 	peers          peerTable[[NumRecordKinds]pullState]
 	staged         staging
@@ -47,15 +47,15 @@ type signedRecords struct {
 // records, which absent only reads.
 func newSignedRecords(p part[recordsHost], table *records.RevocationTable, absent *absentMembers, now time.Time, saved Saved) *signedRecords {
 	sr := &signedRecords{
-		part:        p,
-		absent:      absent,
-		revocations: table,
-		revoked:     newRevoked(now, saved.CertRevocations),
-		grants:      grants{GrantTable: records.NewGrantTable(p.cfg.Identity.Key(), table, saved.Grants)},
-		peers:       peerTable[[NumRecordKinds]pullState]{},
-		unoffered:   map[*call]Records{},
+		part:            p,
+		absent:          absent,
+		revocations:     table,
+		certRevocations: newRevoked(now, saved.CertRevocations),
+		grants:          grants{GrantTable: records.NewGrantTable(p.cfg.Identity.Key(), table, saved.Grants)},
+		peers:           peerTable[[NumRecordKinds]pullState]{},
+		unoffered:       map[*call]Records{},
 	}
-	sr.tokens = sr.newTokens(now, saved)
+	sr.nominations = sr.newTokens(now, saved)
 	sr.revocations.Limit = p.cfg.TableLimit
 	sr.grants.Limit = p.cfg.TableLimit
 	sr.effects.Roles = true
@@ -85,13 +85,13 @@ func (sr *signedRecords) completeSave(s *Save) {
 	if s.HeardChanged {
 		s.Heard = sr.delivered()
 	}
-	s.Nominations, s.DropNominations, s.Claims = sr.tokens.Changes()
+	s.Nominations, s.DropNominations, s.Claims = sr.nominations.Changes()
 }
 
 // export adds every table to s.
 func (sr *signedRecords) export(s *Saved) {
-	s.Nominations = sr.tokens.Nominations()
-	s.Claims = sr.tokens.Claims()
+	s.Nominations = sr.nominations.Nominations()
+	s.Claims = sr.nominations.Claims()
 	s.Heard = sr.delivered()
 	for kind := range NumRecordKinds {
 		if export := sr.tables[kind].export; export != nil {
@@ -116,6 +116,11 @@ const (
 // accessKinds lists the access records, which can take access away. A node saves them at once, accepts
 // them from any member, and catches up on them before it acts.
 var accessKinds = []RecordKind{Revocations, CertRevocations, Grants}
+
+// ChangesAccess reports whether s saves access records.
+func (s *Save) ChangesAccess() bool {
+	return slices.ContainsFunc(accessKinds, func(kind RecordKind) bool { return s.Changed[kind] })
+}
 
 func (sr *signedRecords) newRecordTables() [NumRecordKinds]recordTable {
 	return [...]recordTable{

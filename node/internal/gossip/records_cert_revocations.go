@@ -38,16 +38,16 @@ func newRevoked(now time.Time, saved []*view.MemberRecord) revoked {
 
 func (sr *signedRecords) certRevocationTable() recordTable {
 	return recordTable{
-		hash:    sr.revoked.Hash,
-		request: func() PullRequest { return PullRequest{Held: sr.revoked.Held()} },
+		hash:    sr.certRevocations.Hash,
+		request: func() PullRequest { return PullRequest{Held: sr.certRevocations.Held()} },
 		missing: func(req PullRequest) Records {
-			return Records{CertRevocations: sr.revoked.Missing(req.Held, sr.cfg.Random)}
+			return Records{CertRevocations: sr.certRevocations.Missing(req.Held, sr.cfg.Random)}
 		},
 		take: func(now time.Time, from pki.ID, in Records) bool {
 			return sr.takeCertRevocations(now, from, in.CertRevocations...)
 		},
 		prune:  sr.pruneCertRevocations,
-		export: func(t *Tables) { t.CertRevocations = sr.revoked.All() },
+		export: func(t *Tables) { t.CertRevocations = sr.certRevocations.All() },
 
 		pullAll: true,
 	}
@@ -58,17 +58,17 @@ func (sr *signedRecords) certRevocationTable() recordTable {
 func (sr *signedRecords) takeCertRevocations(now time.Time, from pki.ID, revoking ...*view.MemberRecord) (changed bool) {
 	var news []*view.MemberRecord
 	for _, c := range revoking {
-		if sr.revoked.Covers(now, c) {
+		if sr.certRevocations.Covers(now, c) {
 			continue
 		}
-		if sr.revoked.Crowded() && sr.checkChain(now, c.Chain) != nil {
+		if sr.certRevocations.Crowded() && sr.checkChain(now, c.Chain) != nil {
 			continue // former members must not take the remaining space
 		}
-		if !sr.revoked.Add(now, c) {
+		if !sr.certRevocations.Add(now, c) {
 			continue
 		}
 		changed = true
-		if sr.revoked.pushes.AllowN(now, 1) {
+		if sr.certRevocations.pushes.AllowN(now, 1) {
 			news = append(news, c)
 		}
 	}
@@ -83,7 +83,7 @@ func (sr *signedRecords) takeCertRevocations(now time.Time, from pki.ID, revokin
 // revokeOwnCertificates spreads the revocation in this node's member record.
 func (sr *signedRecords) revokeOwnCertificates(now time.Time) error {
 	sr.takeCertRevocations(now, sr.id, sr.host.MemberRecord())
-	if !sr.revoked.Covers(now, sr.host.MemberRecord()) {
+	if !sr.certRevocations.Covers(now, sr.host.MemberRecord()) {
 		return errCertRevocationsFull
 	}
 	return nil
@@ -91,7 +91,7 @@ func (sr *signedRecords) revokeOwnCertificates(now time.Time) error {
 
 // pruneCertRevocations drops the certificate revocations that are no longer needed.
 func (sr *signedRecords) pruneCertRevocations(now time.Time) {
-	if sr.revoked.Prune(now, func(c pki.Chain) bool { return sr.checkChain(now, c) != nil }) {
+	if sr.certRevocations.Prune(now, func(c pki.Chain) bool { return sr.checkChain(now, c) != nil }) {
 		sr.effects.Trust = true
 		sr.effects.Save.Changed[CertRevocations] = true
 	}

@@ -38,7 +38,7 @@ func (sr *signedRecords) checkChain(now time.Time, c pki.Chain) error {
 	return checkChain(now, sr.revocations, c)
 }
 
-// takeCertRevocations stores, forwards and enforces new revocation records, and returns their number. Those of
+// takeRevocations stores, forwards and enforces new revocation records, and returns their number. Those of
 // peers must come through settleRevocations.
 func (sr *signedRecords) takeRevocations(now time.Time, from pki.ID, list []records.SignedRevocation) int {
 	var own []records.SignedRevocation // which a reinstatement of this node may discard
@@ -120,7 +120,7 @@ func (sr *signedRecords) enforce(now time.Time) {
 	sr.enforceOwn(now)
 }
 
-// pruneCertRevocations drops outdated records and evicts the peers whose membership has expired.
+// pruneRevocations drops outdated records and evicts the peers whose membership has expired.
 func (sr *signedRecords) pruneRevocations(now time.Time) {
 	if sr.revocations.Forget(now) {
 		sr.effects.Save.Changed[Revocations] = true
@@ -147,7 +147,7 @@ var (
 // [Machine.Facts].
 func (sr *signedRecords) facts(now time.Time, reported []records.Admission) access.Facts {
 	return access.Facts{
-		Now: now, Founder: sr.cfg.Genesis.Founder, Existing: sr.revocations.All(), Nominations: sr.tokens.Nominations(),
+		Now: now, Founder: sr.cfg.Genesis.Founder, Existing: sr.revocations.All(), Nominations: sr.nominations.Nominations(),
 		Granted: sr.grants.Set(), TableLimit: sr.cfg.TableLimit,
 		Admissions: slices.Concat(sr.absent.known(now).Records, reported),
 	}
@@ -233,7 +233,7 @@ func (sr *signedRecords) applyRevocation(now time.Time, signed ...pki.Envelope) 
 
 // A retirement voids the removals of its target that have not reached its signer. A removal is therefore complete only
 // once a second server holds it, and a retirement first fetches the removals that other servers hold. This file has what
-// the machine contributes to both. The eviction subsystem chooses the servers and waits for them.
+// the machine contributes to both. The members subsystem chooses the servers and waits for them.
 
 // RemovalKinds lists the tables that hold removals. Grants come first, because a retirement must not overtake its own.
 var RemovalKinds = [...]RecordKind{Grants, Revocations}

@@ -28,7 +28,7 @@ var recordCases = [NumRecordKinds]recordCase{
 			_, _, err := tn.Nominate(tn.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"a:1"}})
 			return err
 		},
-		held:     func(tn *testNode) int { return len(tn.records.tokens.Nominations()) },
+		held:     func(tn *testNode) int { return len(tn.records.nominations.Nominations()) },
 		pullOnly: true,
 	},
 	Revocations: {
@@ -39,12 +39,12 @@ var recordCases = [NumRecordKinds]recordCase{
 	},
 	CertRevocations: {
 		sign: func(tn *testNode) error { // for a member outside the view, whose record does not spread by itself
-			c := tn.fakeMember(len(tn.records.revoked.All()))
+			c := tn.fakeMember(len(tn.records.certRevocations.All()))
 			c.MinEpoch = uint64(tn.nw.now.Unix())
 			tn.records.takeCertRevocations(tn.nw.now, tn.ID(), c)
 			return nil
 		},
-		held:     func(tn *testNode) int { return len(tn.records.revoked.All()) },
+		held:     func(tn *testNode) int { return len(tn.records.certRevocations.All()) },
 		revealed: true,
 	},
 	Broadcasts: {

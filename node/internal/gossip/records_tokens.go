@@ -41,17 +41,17 @@ func (sr *signedRecords) newTokens(now time.Time, saved Saved) *records.Nominati
 // nominationTable has no pushes and no export: nominations are only pulled, and saved one by one.
 func (sr *signedRecords) nominationTable() recordTable {
 	return recordTable{
-		hash:    sr.tokens.Hash,
-		request: func() PullRequest { return PullRequest{Versions: sr.tokens.Versions()} },
-		missing: func(req PullRequest) Records { return Records{Nominations: sr.tokens.Newer(req.Versions)} },
+		hash:    sr.nominations.Hash,
+		request: func() PullRequest { return PullRequest{Versions: sr.nominations.Versions()} },
+		missing: func(req PullRequest) Records { return Records{Nominations: sr.nominations.Newer(req.Versions)} },
 		take: func(now time.Time, _ pki.ID, in Records) bool {
-			changed := sr.tokens.Take(now, in.Nominations) > 0
+			changed := sr.nominations.Take(now, in.Nominations) > 0
 			if changed {
 				sr.host.markChanged(now)
 			}
 			return changed
 		},
-		prune: sr.tokens.Forget,
+		prune: sr.nominations.Forget,
 
 		// Nominations can wait while the node is busy, and another peer may have them.
 		shouldPull: func(now time.Time, peer *view.Entry, _ uint64) (Records, bool) {
@@ -106,7 +106,7 @@ func (sr *signedRecords) issueToken(now time.Time, req NominateRequest) (pki.Tok
 	if req.Standing {
 		return sr.issueStandingToken(now, req)
 	}
-	token, n, err := sr.tokens.Nominate(now, req)
+	token, n, err := sr.nominations.Nominate(now, req)
 	if err != nil {
 		return token, n, fmt.Errorf("nominate: %w%s", err, sr.issuerAdvice())
 	}
@@ -139,7 +139,7 @@ func counted(n int, noun string) string {
 
 // nomination returns the public record of any member's token.
 func (sr *signedRecords) nomination(token pki.TokenID) (pki.Nomination, bool) {
-	return sr.tokens.Nomination(token)
+	return sr.nominations.Nomination(token)
 }
 
 // admit verifies a claim on one of this node's tokens and returns the joiner's chain. See [Machine.Admit].
@@ -165,16 +165,16 @@ func (sr *signedRecords) admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 // verifyClaim checks a claim on a token, and returns the joiner's chain and whether this is the joiner's first claim.
 // It refuses the claim if this node has been evicted, because the new member would be rejected everywhere.
 func (sr *signedRecords) verifyClaim(now time.Time, c pki.Claim) (chain pki.Chain, first bool, err error) {
-	_, known := sr.tokens.Nomination(c.Binding.Token)
+	_, known := sr.nominations.Nomination(c.Binding.Token)
 	if why := sr.ancestorRejection(now); why != "" && known && c.Verify() == nil {
 		return chain, false, &pki.Refusal{Reason: "the token's issuer is no longer a member: " + why, Proven: true}
 	}
-	return sr.tokens.Admit(now, c)
+	return sr.nominations.Admit(now, c)
 }
 
 // revokeToken revokes one of this node's tokens, given its ID or a unique prefix.
 func (sr *signedRecords) revokeToken(now time.Time, text string) (pki.Nomination, error) {
-	n, changed, err := sr.tokens.Revoke(now, text)
+	n, changed, err := sr.nominations.Revoke(now, text)
 	if changed {
 		sr.host.markChanged(now)
 		sr.emit(KindRevoked, Info, pki.ID{}, "token %s", n.TokenID())

@@ -42,7 +42,7 @@ type Snapshot struct {
 	PartialView  bool                       // the network has more members than the view holds
 	Nominations  []records.SignedNomination // public records of the known tokens
 	Revocations  []records.SignedRevocation // revocation records, newest first
-	Bound        liveness.Threshold         // the most recently computed failure threshold
+	Threshold    liveness.Threshold         // the most recently computed failure threshold
 	Groups       []Group                    // latency groups, farthest first
 	Floor        float64                    // standard deviation of log RTT used to form the groups
 	Order        []Place                    // the virtual query order
@@ -79,7 +79,7 @@ type Peer struct {
 
 	// The remaining fields come from the latest failure detection pass. They are zero for a peer
 	// that was not evaluated.
-	Own         time.Duration // the peer's heartbeat interval
+	Interval    time.Duration // the peer's heartbeat interval
 	Limit       time.Duration // heartbeat age at which the peer is late
 	DirectLimit time.Duration // the same for an age that the peer reports itself; 0 if Limit is lower
 	Trusted     bool          // whether its heartbeat age contributes to the failure threshold
@@ -93,7 +93,7 @@ type Peer struct {
 func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s := Snapshot{
 		At: now, MemberRecord: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.reach.observedHosts(),
-		Nominations: m.records.tokens.Nominations(), Revocations: m.records.revocations.All(),
+		Nominations: m.records.nominations.Nominations(), Revocations: m.records.revocations.All(),
 	}
 
 	s.MemberFrom, s.MemberUntil = m.Membership()
@@ -113,8 +113,8 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.Age = m.Heartbeat(now).Age
 
 	evaluated := map[pki.ID]liveness.HeartbeatAge{}
-	bound, ages := m.detector.Judgement()
-	s.Bound = bound
+	bound, ages := m.detector.Threshold()
+	s.Threshold = bound
 	s.StallLimit = m.stallLimit()
 	s.InboundError = m.reach.inboundError()
 	s.TokenExpiry = m.records.tokenExpiry()
@@ -167,7 +167,7 @@ func (m *Machine) Disagreeing() []pki.ID {
 
 // stallLimit returns the heartbeat age above which this node considers itself stalled.
 func (m *Machine) stallLimit() time.Duration {
-	bound, _ := m.detector.Judgement()
+	bound, _ := m.detector.Threshold()
 	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor-bound.Slack)
 }
 
@@ -188,7 +188,7 @@ func (m *Machine) Isolated() bool {
 func (m *Machine) peer(now time.Time, e *view.Entry, evaluated liveness.HeartbeatAge) Peer {
 	p := Peer{
 		Entry: *e, Age: m.detector.Age(now, e), Active: m.Active(e.ID),
-		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
+		Interval: evaluated.Interval, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
 	}
 	p.Divergence, p.Comparable = m.divergence(e)
 	p.DataSync = m.dataSync(e)

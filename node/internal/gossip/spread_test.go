@@ -31,7 +31,7 @@ var changes = []change{
 	}},
 	{"token", 10 * time.Second, func(by, _ *testNode) func(*testNode) bool {
 		by.step(func() { mustFirst(by.Nominate(by.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})) })
-		return func(tn *testNode) bool { return len(tn.records.tokens.Nominations()) == 1 }
+		return func(tn *testNode) bool { return len(tn.records.nominations.Nominations()) == 1 }
 	}},
 	{"role removal", time.Second / 2, func(by, subject *testNode) func(*testNode) bool {
 		by.grantRoles(subject, pki.Roles{})

@@ -146,7 +146,7 @@ func (s subtypeStream) RecvMsg(m any) error { return s.ServerStream.RecvMsg(with
 // node's servers, that value names the forced Codec. gRPC has no API to make another value, so this file
 // takes one from a client stream that has the wanted options.
 
-// WithProgramCodec returns a context in which a grpc.PreparedMsg is encoded like a [ProgramMessage] message.
+// WithProgramCodec returns a context in which a grpc.PreparedMsg is encoded like a [ProgramMessage].
 // The subtype must come from [Subtype], and the compressor must be registered or empty.
 func WithProgramCodec(ctx context.Context, subtype, compressor string) context.Context {
 	return &programContext{ctx, format{subtype, compressor}}

@@ -12,7 +12,7 @@ import (
 
 // This file has everything that depends on gRPC's private fields. gRPC has no API for the window of one
 // stream, or for a part of a message. Each field is checked by name and type before it is used. See
-// selftest.go for the tests of their behavior.
+// window_selftest.go for the tests of their behavior.
 //
 // Credits in the tunnel protocol would not cover gRPC calls, local programs or peers that do not implement them.
 // Rewriting HTTP/2 frames below gRPC would not reveal how much was read.

@@ -128,16 +128,16 @@ func OneWay(e *view.Entry) bool {
 }
 
 // DirectLearned reports whether enough peers have reported their own heartbeats to detect a stall quickly.
-func (j *Detector) DirectLearned() bool { return j.detector.DirectLearned() }
+func (d *Detector) DirectLearned() bool { return d.detector.DirectLearned() }
 
 // Repaced discards what was learned about a peer that has declared another heartbeat interval.
-func (j *Detector) Repaced(id pki.ID) { j.detector.Forget(id) }
+func (d *Detector) Repaced(id pki.ID) { d.detector.Forget(id) }
 
 // Forget discards all state for a peer that is no longer in the view.
-func (j *Detector) Forget(id pki.ID) {
-	j.clearSuspicion(id)
-	j.detector.Forget(id)
-	delete(j.histories, id)
+func (d *Detector) Forget(id pki.ID) {
+	d.clearSuspicion(id)
+	d.detector.Forget(id)
+	delete(d.histories, id)
 }
 
 // latest returns the later of two times.

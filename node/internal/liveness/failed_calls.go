@@ -28,9 +28,9 @@ type Call struct {
 //
 // One failed routine probe that took longer than longProbe causes a hint at once, to make up for the wait. It does
 // not if another recent timeout suggests message loss. A verdict still takes two failed calls.
-func (j *Detector) Failed(now time.Time, c Call) {
-	e := j.cfg.View.Get(c.To)
-	s := j.suspicion(c.To)
+func (d *Detector) Failed(now time.Time, c Call) {
+	e := d.cfg.View.Get(c.To)
+	s := d.suspicion(c.To)
 	routineProbe := c.Probe && s == nil
 	suspectProbe := c.Probe && s != nil && !c.Begun.Before(s.probed)
 	if suspectProbe {
@@ -41,19 +41,19 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		return
 	}
 	expected := s == nil && OneWay(e) // the peer is known to be running but unreachable
-	if expected || !j.Counts(now, c) {
+	if expected || !d.Counts(now, c) {
 		return
 	}
 
 	// wasConnected takes silence during a probe as a sign that this node is cut off. That holds only if a
 	// control probe was sent, which only suspects cause. A quiet network may send nothing during a routine
 	// probe, such as a ring probe, so such a probe counts as an ordinary call.
-	otherSuspects := slices.ContainsFunc(j.suspects, func(o *suspicion) bool { return o != s })
+	otherSuspects := slices.ContainsFunc(d.suspects, func(o *suspicion) bool { return o != s })
 	if !suspectProbe && !otherSuspects {
 		c.Probe = false
 	}
 
-	s = j.suspect(now, e)
+	s = d.suspect(now, e)
 	s.calls++
 	// A closed connection indicates an exit, unless the peer has produced a heartbeat since.
 	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {
@@ -63,33 +63,33 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	switch {
 	case c.Refused && !s.gone():
 		if s.failures == 0 {
-			j.startGrace(now, s, c)
+			d.startGrace(now, s, c)
 		}
 		s.refused = true
 		s.failures = enough // one refusal counts as much as repeated timeouts
 		s.failed = now
 		if !s.exited {
-			j.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
+			d.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
 		}
-	case s.isNewEvidence(c) && j.wasConnected(now, c):
+	case s.isNewEvidence(c) && d.wasConnected(now, c):
 		s.failures++
 		if s.failures == 1 {
-			j.startGrace(now, s, c)
+			d.startGrace(now, s, c)
 		}
 		slowProbe := routineProbe && now.Sub(c.Begun) > longProbe
-		noRecentFailure := now.Sub(j.lastFailed) > rareFailure
-		if slowProbe && noRecentFailure && !s.indirect && !j.Overloaded() {
-			j.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
+		noRecentFailure := now.Sub(d.lastFailed) > rareFailure
+		if slowProbe && noRecentFailure && !s.indirect && !d.Overloaded() {
+			d.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
 		}
 		s.failed = now
-		j.lastFailed = now
+		d.lastFailed = now
 	}
 
-	j.conclude(now, s)
-	undecided := j.suspicion(c.To) == s && s.failures < enough
+	d.conclude(now, s)
+	undecided := d.suspicion(c.To) == s && s.failures < enough
 	failedInstantly := c.Probe && now.Sub(c.Begun) < checkSoon
 	if undecided && !failedInstantly {
-		j.probe(now, s) // if probes fail instantly, Check retries them, to avoid a busy loop
+		d.probe(now, s) // if probes fail instantly, Check retries them, to avoid a busy loop
 	}
 }
 
@@ -106,10 +106,10 @@ func (s *suspicion) isNewEvidence(c Call) bool {
 // refuses connections just as the host of a killed process does, but it never closes one.
 //
 // Closed affects only a current suspicion. For later ones, the caller sets [Call.Closed].
-func (j *Detector) Closed(now time.Time, id pki.ID) {
-	if s := j.suspicion(id); s != nil && Monitored(s.entry) {
+func (d *Detector) Closed(now time.Time, id pki.ID) {
+	if s := d.suspicion(id); s != nil && Monitored(s.entry) {
 		s.exit()
-		j.conclude(now, s)
+		d.conclude(now, s)
 	}
 }
 
@@ -125,27 +125,27 @@ func (s *suspicion) exit() {
 // conclude reports an unresponsive suspect, and declares it dead once its grace period is over or
 // waived. It first requires proof that the network works: another peer must have answered a call
 // that began after the last failure. If there is no other peer, a refused connection is enough.
-func (j *Detector) conclude(now time.Time, s *suspicion) {
+func (d *Detector) conclude(now time.Time, s *suspicion) {
 	if s.failures < enough {
 		return
 	}
-	j.report(now, s.hint(false))
-	graceWaived := s.gone() || j.failedByAge(now, s)
-	if !graceWaived && !j.unrefuted(now, s) {
+	d.report(now, s.hint(false))
+	graceWaived := s.gone() || d.failedByAge(now, s)
+	if !graceWaived && !d.unrefuted(now, s) {
 		return
 	}
-	networkWorks := j.answeredSince(s.failed, s.id) || j.onlyPeerRefuses(s)
+	networkWorks := d.answeredSince(s.failed, s.id) || d.onlyPeerRefuses(s)
 	if !networkWorks {
-		j.sendControl(now, s.id)
+		d.sendControl(now, s.id)
 		return
 	}
 
 	// A sampled peer may only be unreachable, with no neighbor of this node to say so. Its own neighbors decide.
 	if s.entry.OnlySampled() && !s.gone() {
-		j.cfg.Node.Drop(now, s.entry)
+		d.cfg.Node.Drop(now, s.entry)
 		return
 	}
-	j.declareDead(now, s, Silent, j.gossipReading(now, s.entry))
+	d.declareDead(now, s, Silent, d.gossipReading(now, s.entry))
 }
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.
@@ -153,19 +153,19 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 //
 // In a partial view, an old heartbeat is usual for a peer that is not active. Such a peer may also have just left, and
 // the news takes about as long to arrive as the grace period lasts.
-func (j *Detector) failedByAge(now time.Time, s *suspicion) bool {
-	if j.Partial && !s.entry.Active {
+func (d *Detector) failedByAge(now time.Time, s *suspicion) bool {
+	if d.Partial && !s.entry.Active {
 		return false
 	}
 	if s.indirect {
 		now = now.Add(-refuteTime)
 	}
-	return j.overdue(now, s.entry)
+	return d.overdue(now, s.entry)
 }
 
 // onlyPeerRefuses reports whether the suspect refuses connections and there is no other alive or late
 // server-mode peer. The refusal is then the only possible proof that the network works.
-func (j *Detector) onlyPeerRefuses(s *suspicion) bool {
+func (d *Detector) onlyPeerRefuses(s *suspicion) bool {
 	isOther := func(e *view.Entry) bool { return e.ID != s.id && Monitored(e) }
-	return s.refused && !slices.ContainsFunc(j.cfg.View.Entries(), isOther)
+	return s.refused && !slices.ContainsFunc(d.cfg.View.Entries(), isOther)
 }

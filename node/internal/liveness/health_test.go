@@ -156,7 +156,7 @@ func TestUncallableNodeWaits(t *testing.T) {
 		p.stops()
 		w.call(p)
 		w.run(2*timeout + refuteTime) // two calls, then the time to refute
-		bound, _ := w.detector.Judgement()
+		bound, _ := w.detector.Threshold()
 		if age := w.view.Get(p.id).Age(w.now); age > bound.Limit {
 			t.Fatalf("test setup: the age %s already exceeds the threshold %s", age, bound.Limit)
 		}

@@ -53,7 +53,7 @@ func TestHintsAboutASlowPeer(t *testing.T) {
 func TestFalseSignsOfLifeExpireAtThreshold(t *testing.T) {
 	w := newWorld(t, 6)
 	p := w.peers[0]
-	bound, _ := w.detector.Judgement()
+	bound, _ := w.detector.Threshold()
 	p.stops()
 	died := w.now
 	w.run(1100 * time.Millisecond) // a hint is ignored within probeSpacing of a call from the peer

@@ -93,57 +93,57 @@ func (s *outbox) scheduleFlush(now time.Time) {
 
 // report queues a hint that a peer seems to have failed. It queues at most one per hintSpacing
 // unless the kind of failure changes.
-func (j *Detector) report(now time.Time, h Hint) {
-	hist := j.history(h.ID)
+func (d *Detector) report(now time.Time, h Hint) {
+	hist := d.history(h.ID)
 	recent := !hist.reported.IsZero() && now.Sub(hist.reported) < hintSpacing
 	newlyExited := h.Exited && !hist.exited
 	repeated := recent && hist.stalled == h.Stalled && !newlyExited
-	if j.cfg.Silent || len(j.outbox.hints) == MaxHints || repeated {
+	if d.cfg.Silent || len(d.outbox.hints) == MaxHints || repeated {
 		return
 	}
 	hist.reported = now
 	hist.stalled = h.Stalled
 	hist.exited = h.Exited
-	j.outbox.hints = append(j.outbox.hints, h)
-	j.outbox.scheduleFlush(now)
+	d.outbox.hints = append(d.outbox.hints, h)
+	d.outbox.scheduleFlush(now)
 }
 
 // refute queues a report to the member to that its suspect id is alive.
-func (j *Detector) refute(now time.Time, to, id pki.ID) {
-	if !j.cfg.Silent && to != id && len(j.outbox.refutations) < maxRefutations {
-		j.outbox.refutations = append(j.outbox.refutations, refutation{to, id})
-		j.outbox.scheduleFlush(now)
+func (d *Detector) refute(now time.Time, to, id pki.ID) {
+	if !d.cfg.Silent && to != id && len(d.outbox.refutations) < maxRefutations {
+		d.outbox.refutations = append(d.outbox.refutations, refutation{to, id})
+		d.outbox.scheduleFlush(now)
 	}
 }
 
 // reportAlive queues a report that a possibly unreachable peer is alive. Members forward it as they
 // do hints. If the peer called this node, it first gets time to answer a probe.
-func (j *Detector) reportAlive(now time.Time, id pki.ID, called bool) {
-	if j.cfg.Silent || len(j.outbox.sightings) >= maxRefutations {
+func (d *Detector) reportAlive(now time.Time, id pki.ID, called bool) {
+	if d.cfg.Silent || len(d.outbox.sightings) >= maxRefutations {
 		return
 	}
-	due := latest(now.Add(batchDelay), j.outbox.last.Add(batchSpacing))
+	due := latest(now.Add(batchDelay), d.outbox.last.Add(batchSpacing))
 	if called {
 		due = now.Add(answerWait)
 	}
-	j.outbox.sightings = append(j.outbox.sightings, sighting{id, now, due})
-	if j.outbox.next.IsZero() || due.Before(j.outbox.next) {
-		j.outbox.next = due
+	d.outbox.sightings = append(d.outbox.sightings, sighting{id, now, due})
+	if d.outbox.next.IsZero() || due.Before(d.outbox.next) {
+		d.outbox.next = due
 	}
 }
 
 // takeSightings removes the sightings that are due, and schedules a flush for the others. It returns the
 // peers of the removed sightings, except those that have answered a call in the meantime: other members
 // can reach them too, and need no report.
-func (j *Detector) takeSightings(now time.Time) (live []pki.ID) {
-	j.outbox.sightings = slices.DeleteFunc(j.outbox.sightings, func(c sighting) bool {
+func (d *Detector) takeSightings(now time.Time) (live []pki.ID) {
+	d.outbox.sightings = slices.DeleteFunc(d.outbox.sightings, func(c sighting) bool {
 		if now.Before(c.due) {
-			if j.outbox.next.IsZero() || c.due.Before(j.outbox.next) {
-				j.outbox.next = c.due
+			if d.outbox.next.IsZero() || c.due.Before(d.outbox.next) {
+				d.outbox.next = c.due
 			}
 			return false
 		}
-		if e := j.cfg.View.Get(c.id); e != nil && !e.Direct.Answered.After(c.since) {
+		if e := d.cfg.View.Get(c.id); e != nil && !e.Direct.Answered.After(c.since) {
 			live = append(live, c.id)
 		}
 		return true
@@ -153,13 +153,13 @@ func (j *Detector) takeSightings(now time.Time) (live []pki.ID) {
 
 // flush sends the queued reports. Refutations go to their addressees, and the rest to a few
 // unsuspected active peers that do not have the news yet.
-func (j *Detector) flush(now time.Time) {
-	hints, refutations := j.outbox.hints, j.outbox.refutations
-	j.outbox.hints = nil
-	j.outbox.refutations = nil
-	j.outbox.next = time.Time{}
-	j.outbox.last = now
-	alive := j.takeSightings(now)
+func (d *Detector) flush(now time.Time) {
+	hints, refutations := d.outbox.hints, d.outbox.refutations
+	d.outbox.hints = nil
+	d.outbox.refutations = nil
+	d.outbox.next = time.Time{}
+	d.outbox.last = now
+	alive := d.takeSightings(now)
 
 	// Each addressee gets all of its refutations in one message.
 	for len(refutations) > 0 {
@@ -171,40 +171,40 @@ func (j *Detector) flush(now time.Time) {
 			}
 			return r.to == to
 		})
-		j.cfg.Node.Refute(now, to, live)
+		d.cfg.Node.Refute(now, to, live)
 	}
 
 	// Drop the hints about peers that were forgotten or cleared while the hints were queued.
 	hints = slices.DeleteFunc(hints, func(h Hint) bool {
-		e := j.cfg.View.Get(h.ID)
+		e := d.cfg.View.Get(h.ID)
 		if e == nil {
 			return true
 		}
-		return !e.State.Fallen() && j.suspicion(h.ID) == nil
+		return !e.State.Fallen() && d.suspicion(h.ID) == nil
 	})
 
 	// Send the sightings and the hints to the first few recipients of a random order.
-	active := slices.Clone(j.cfg.Node.Active())
-	j.cfg.Random.Shuffle(len(active), func(a, b int) { active[a], active[b] = active[b], active[a] })
-	if j.Recipients != nil {
-		active = j.Recipients(active)
+	active := slices.Clone(d.cfg.Node.Active())
+	d.cfg.Random.Shuffle(len(active), func(a, b int) { active[a], active[b] = active[b], active[a] })
+	if d.Recipients != nil {
+		active = d.Recipients(active)
 	}
 
-	fanOut := j.fanOutFor(hints)
+	fanOut := d.fanOutFor(hints)
 	hintsSent, sightingsSent := 0, 0
 	for _, id := range active {
-		if j.suspicion(id) != nil {
+		if d.suspicion(id) != nil {
 			continue
 		}
 		if len(alive) > 0 && sightingsSent < aliveFanOut {
-			j.cfg.Node.Refute(now, id, alive)
+			d.cfg.Node.Refute(now, id, alive)
 			sightingsSent++
 		}
 		if hintsSent == fanOut {
 			continue
 		}
-		if news := j.newsTo(id, hints); len(news) > 0 {
-			j.cfg.Node.Suspect(now, id, news)
+		if news := d.newsTo(id, hints); len(news) > 0 {
+			d.cfg.Node.Suspect(now, id, news)
 			hintsSent++
 		}
 	}
@@ -212,17 +212,17 @@ func (j *Detector) flush(now time.Time) {
 
 // fanOutFor returns how many members receive the hints. In a partial view, many recipients do not list the suspect, so a
 // stall is reported to more. Unlike silence, it fails no call, and is never just message loss.
-func (j *Detector) fanOutFor(hints []Hint) int {
-	if j.Partial && slices.ContainsFunc(hints, func(h Hint) bool { return h.Stalled }) {
+func (d *Detector) fanOutFor(hints []Hint) int {
+	if d.Partial && slices.ContainsFunc(hints, func(h Hint) bool { return h.Stalled }) {
 		return 2 * hintFanOut
 	}
 	return hintFanOut
 }
 
 // newsTo returns the hints that the member id does not know yet, and marks them as known to it.
-func (j *Detector) newsTo(id pki.ID, hints []Hint) (news []Hint) {
+func (d *Detector) newsTo(id pki.ID, hints []Hint) (news []Hint) {
 	for _, h := range hints {
-		s := j.suspicion(h.ID)
+		s := d.suspicion(h.ID)
 		switch {
 		case s != nil && slices.Contains(s.members, id):
 			continue
@@ -235,37 +235,37 @@ func (j *Detector) newsTo(id pki.ID, hints []Hint) (news []Hint) {
 }
 
 // repeat includes a verdict in exchanges for repeatFor, unless it concerns a client-mode member.
-func (j *Detector) repeat(now time.Time, e *view.Entry, h Hint) {
+func (d *Detector) repeat(now time.Time, e *view.Entry, h Hint) {
 	if !e.Server() {
 		return
 	}
 	v := verdict{h, now.Add(repeatFor)}
-	j.outbox.verdicts = slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID })
-	j.outbox.verdicts = append(j.outbox.verdicts, v)
-	if len(j.outbox.verdicts) > view.MaxServers {
-		j.outbox.verdicts = j.outbox.verdicts[1:]
+	d.outbox.verdicts = slices.DeleteFunc(d.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID })
+	d.outbox.verdicts = append(d.outbox.verdicts, v)
+	if len(d.outbox.verdicts) > view.MaxServers {
+		d.outbox.verdicts = d.outbox.verdicts[1:]
 	}
 }
 
 // Named returns the hints to include in a gossip exchange: peers recently declared dead, and
 // suspects whose calls fail. Members that missed the pushed hints thus get them without an extra
 // message.
-func (j *Detector) Named(now time.Time) (hints []Hint) {
-	if j.cfg.Silent {
+func (d *Detector) Named(now time.Time) (hints []Hint) {
+	if d.cfg.Silent {
 		return nil
 	}
-	j.outbox.verdicts = slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool {
-		e := j.cfg.View.Get(v.hint.ID)
+	d.outbox.verdicts = slices.DeleteFunc(d.outbox.verdicts, func(v verdict) bool {
+		e := d.cfg.View.Get(v.hint.ID)
 		return !now.Before(v.until) || e == nil || e.State != view.Dead
 	})
-	hints = lists.Map(j.outbox.verdicts, func(v verdict) Hint { return v.hint })
-	for _, s := range j.suspects {
+	hints = lists.Map(d.outbox.verdicts, func(v verdict) Hint { return v.hint })
+	for _, s := range d.suspects {
 		if s.failures >= enough || s.reporters > 0 {
 			hints = append(hints, s.hint(false))
 		}
 	}
 	if len(hints) > maxNamed {
-		j.cfg.Random.Shuffle(len(hints), func(a, b int) { hints[a], hints[b] = hints[b], hints[a] })
+		d.cfg.Random.Shuffle(len(hints), func(a, b int) { hints[a], hints[b] = hints[b], hints[a] })
 		hints = hints[:maxNamed]
 	}
 	return hints
@@ -273,9 +273,9 @@ func (j *Detector) Named(now time.Time) (hints []Hint) {
 
 // HintsFor returns the hints for the response to a member that sent the hints in received, so that one
 // call carries news in both directions.
-func (j *Detector) HintsFor(now time.Time, to pki.ID, received []Hint) []Hint {
+func (d *Detector) HintsFor(now time.Time, to pki.ID, received []Hint) []Hint {
 	known := received
-	hints := append(slices.Clone(j.outbox.hints), j.Named(now)...)
+	hints := append(slices.Clone(d.outbox.hints), d.Named(now)...)
 	// Keep one hint per peer, and none about the peers that the member has reported itself.
 	hints = slices.DeleteFunc(hints, func(h Hint) bool {
 		if slices.ContainsFunc(known, func(o Hint) bool { return o.ID == h.ID }) {
@@ -284,5 +284,5 @@ func (j *Detector) HintsFor(now time.Time, to pki.ID, received []Hint) []Hint {
 		known = append(known[:len(known):len(known)], h) // copies, so that the caller's slice is not overwritten
 		return false
 	})
-	return j.newsTo(to, hints[:min(len(hints), maxNamed)])
+	return d.newsTo(to, hints[:min(len(hints), maxNamed)])
 }

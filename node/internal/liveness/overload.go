@@ -67,49 +67,49 @@ func (o *overload) noteTurn(now time.Time, late time.Duration) {
 //
 // Late timers alone are too weak a signal, because a fair scheduler wakes a mostly idle process promptly. A
 // suspect's answers must not count, or a few repeatedly paused peers would slow down their own detection.
-func (j *Detector) Timed(now time.Time, slow bool) {
+func (d *Detector) Timed(now time.Time, slow bool) {
 	if slow {
-		j.overload.add(now, slowAnswerAdds)
+		d.overload.add(now, slowAnswerAdds)
 	} else {
-		j.overload.add(now, -promptAnswerTakes)
+		d.overload.add(now, -promptAnswerTakes)
 	}
 }
 
 // Overloaded reports whether this node or most of its peers have been slow for some time. The node
 // then passes on no suspicions, and probes one peer at a time. It does not check other members'
 // suspicions either, unless the suspect's process has exited.
-func (j *Detector) Overloaded() bool {
-	return j.overload.active && len(j.cfg.View.Entries()) > overloadPeers
+func (d *Detector) Overloaded() bool {
+	return d.overload.active && len(d.cfg.View.Entries()) > overloadPeers
 }
 
 // Outdated reports whether the answer to a call that started at begun is too old to show that its sender
 // makes no progress. That applies only while this node is overloaded.
-func (j *Detector) Outdated(now, begun time.Time) bool {
-	return j.Overloaded() && now.Sub(begun) > probeSoon
+func (d *Detector) Outdated(now, begun time.Time) bool {
+	return d.Overloaded() && now.Sub(begun) > probeSoon
 }
 
 // takeProbeTurn reports whether a probe may be sent now, and counts it.
-func (j *Detector) takeProbeTurn(now time.Time) bool {
-	if !j.Overloaded() {
+func (d *Detector) takeProbeTurn(now time.Time) bool {
+	if !d.Overloaded() {
 		return true
 	}
-	if now.Before(j.overload.nextProbe) {
+	if now.Before(d.overload.nextProbe) {
 		return false
 	}
-	j.overload.nextProbe = now.Add(overloadSpacing)
+	d.overload.nextProbe = now.Add(overloadSpacing)
 	return true
 }
 
 // allowProbe is takeProbeTurn for a suspect. In an overload, the suspect that has waited longest is next.
 // A suspect whose process has exited never waits, because a refused connection costs little.
-func (j *Detector) allowProbe(now time.Time, s *suspicion) bool {
-	if s.exited || !j.Overloaded() {
+func (d *Detector) allowProbe(now time.Time, s *suspicion) bool {
+	if s.exited || !d.Overloaded() {
 		return true
 	}
 	waitedLonger := func(o *suspicion) bool {
-		return !o.probing && !j.awaitsBacklog(now, o) && latest(o.probed, o.since).Before(latest(s.probed, s.since))
+		return !o.probing && !d.awaitsBacklog(now, o) && latest(o.probed, o.since).Before(latest(s.probed, s.since))
 	}
-	return !slices.ContainsFunc(j.suspects, waitedLonger) && j.takeProbeTurn(now)
+	return !slices.ContainsFunc(d.suspects, waitedLonger) && d.takeProbeTurn(now)
 }
 
 const (

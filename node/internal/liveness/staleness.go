@@ -396,16 +396,16 @@ type HeartbeatAge struct {
 	Period time.Duration // its declared heartbeat interval; 0 if none
 	Slack  time.Duration // how much deliberately slow gossip may add to the age
 
-	Own     time.Duration // its typical heartbeat interval
-	Trusted bool          // included in the mean and standard deviation
-	Late    bool          // past the threshold, so it should not be queried
-	Suspect bool          // also past Own times the tolerance factor, so it should be probed
+	Interval time.Duration // its typical heartbeat interval
+	Trusted  bool          // included in the mean and standard deviation
+	Late     bool          // past the threshold, so it should not be queried
+	Suspect  bool          // also past Interval times the tolerance factor, so it should be probed
 }
 
 // allowed returns the age that the node may reach: its typical interval times the tolerance factor
 // stretch, plus its slack.
 func (a *HeartbeatAge) allowed(stretch float64) time.Duration {
-	return round(float64(a.Own)*stretch + float64(a.Slack))
+	return round(float64(a.Interval)*stretch + float64(a.Slack))
 }
 
 // A Threshold is a failure threshold and the figures that it was computed from.
@@ -430,7 +430,7 @@ func (d *Staleness) Limit(ages []HeartbeatAge) Threshold {
 	d.paces = d.paces[:0]
 	b := Threshold{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	for i := range ages {
-		ages[i].Own = d.Own(ages[i].ID, ages[i].Period)
+		ages[i].Interval = d.Own(ages[i].ID, ages[i].Period)
 		if at, known := d.index[ages[i].ID]; known {
 			d.peers[at].period = ages[i].Period
 		}
@@ -464,7 +464,7 @@ func (d *Staleness) basicLimit(ages []HeartbeatAge) Threshold {
 	b := Threshold{Limit: round(all.limit()), Mean: round(all.mean), StdDev: round(all.deviation()), N: all.n}
 	for i := range ages {
 		a := &ages[i]
-		a.Own = d.Own(a.ID, a.Period)
+		a.Interval = d.Own(a.ID, a.Period)
 		a.Trusted = true
 		a.Late = a.Age > b.Limit
 		a.Suspect = a.Late

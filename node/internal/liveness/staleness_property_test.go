@@ -46,7 +46,7 @@ func TestAnyNumberOfDeadIsFound(t *testing.T) {
 				for i, a := range ages {
 					dead := i >= n-k
 					falseAlarm := !dead && a.Suspect
-					missed := dead && !a.Suspect && a.Age > max(b.Limit, times(a.Own, b.Stretch))
+					missed := dead && !a.Suspect && a.Age > max(b.Limit, times(a.Interval, b.Stretch))
 					if falseAlarm || missed {
 						t.Fatalf("%d of %d dead for %s: peer %d with age %s has the wrong Suspect = %v under %+v",
 							k, n, sinceCrash, i, a.Age, a.Suspect, b)

@@ -33,45 +33,45 @@ type suspicion struct {
 // gone reports whether the evidence is enough for a verdict without a grace period.
 func (s *suspicion) gone() bool { return s.refused && s.exited }
 
-// find returns the index at which a peer's suspicion is, or would be, in j.suspects, and whether it is
+// find returns the index at which a peer's suspicion is, or would be, in d.suspects, and whether it is
 // there.
-func (j *Detector) find(id pki.ID) (int, bool) {
-	return slices.BinarySearchFunc(j.suspects, id, func(s *suspicion, id pki.ID) int { return s.id.Compare(id) })
+func (d *Detector) find(id pki.ID) (int, bool) {
+	return slices.BinarySearchFunc(d.suspects, id, func(s *suspicion, id pki.ID) int { return s.id.Compare(id) })
 }
 
 // suspicion returns the suspicion of a peer, or nil.
-func (j *Detector) suspicion(id pki.ID) *suspicion {
-	if i, ok := j.find(id); ok {
-		return j.suspects[i]
+func (d *Detector) suspicion(id pki.ID) *suspicion {
+	if i, ok := d.find(id); ok {
+		return d.suspects[i]
 	}
 	return nil
 }
 
 // Suspects reports whether this node suspects a peer.
-func (j *Detector) Suspects(id pki.ID) bool { return j.suspicion(id) != nil }
+func (d *Detector) Suspects(id pki.ID) bool { return d.suspicion(id) != nil }
 
 // Against returns the number of consecutive failed calls to a peer, and the number of other members
 // that suspect it.
-func (j *Detector) Against(id pki.ID) (failures, members int) {
-	if s := j.suspicion(id); s != nil {
+func (d *Detector) Against(id pki.ID) (failures, members int) {
+	if s := d.suspicion(id); s != nil {
 		return s.failures, s.reporters
 	}
 	return 0, 0
 }
 
 // suspect returns the suspicion of e, starting one if there is none.
-func (j *Detector) suspect(now time.Time, e *view.Entry) *suspicion {
-	i, ok := j.find(e.ID)
+func (d *Detector) suspect(now time.Time, e *view.Entry) *suspicion {
+	i, ok := d.find(e.ID)
 	if !ok {
-		j.suspects = slices.Insert(j.suspects, i, &suspicion{id: e.ID, entry: e, since: now})
+		d.suspects = slices.Insert(d.suspects, i, &suspicion{id: e.ID, entry: e, since: now})
 	}
-	return j.suspects[i]
+	return d.suspects[i]
 }
 
 // clearSuspicion ends the suspicion of a peer, if there is one.
-func (j *Detector) clearSuspicion(id pki.ID) {
-	if i, ok := j.find(id); ok {
-		j.suspects = slices.Delete(j.suspects, i, i+1)
+func (d *Detector) clearSuspicion(id pki.ID) {
+	if i, ok := d.find(id); ok {
+		d.suspects = slices.Delete(d.suspects, i, i+1)
 	}
 }
 
@@ -84,7 +84,7 @@ type grace struct {
 }
 
 // startGrace starts the grace period of a suspect after the first of a series of failed calls.
-func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
+func (d *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	if s.grace.start.IsZero() || s.exited {
 		s.since = latest(s.since, c.Begun)
 	}
@@ -94,7 +94,7 @@ func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	if s.reporters > 0 {
 		start = latest(s.since, c.Begun)
 	}
-	s.grace = grace{start: start, far: j.viewIsFull() || c.Hidden}
+	s.grace = grace{start: start, far: d.viewIsFull() || c.Hidden}
 	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
 }
 
@@ -119,62 +119,62 @@ func (s *suspicion) graceEnd() time.Time {
 }
 
 // unrefuted reports whether a suspect's grace period is over, and a refutation could have arrived.
-func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
+func (d *Detector) unrefuted(now time.Time, s *suspicion) bool {
 	end := s.graceEnd()
 	if now.Before(end) {
 		return false
 	}
-	wasCalled := j.called.After(end.Add(-refuteTime))
-	rarelyCalled := j.cfg.Silent || j.Quiet > 0 // a client or a quiet node cannot wait for a call
-	return wasCalled || rarelyCalled || j.onlyPeerRefuses(s)
+	wasCalled := d.called.After(end.Add(-refuteTime))
+	rarelyCalled := d.cfg.Silent || d.Quiet > 0 // a client or a quiet node cannot wait for a call
+	return wasCalled || rarelyCalled || d.onlyPeerRefuses(s)
 }
 
 // Progressed records a newer heartbeat from a peer. The previous heartbeat arrived at seen and had
 // reached the given age.
-func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
-	if j.usesThreshold(e) {
-		j.detector.Heartbeat(e.ID, e.Incarnation, e.HeartbeatSequence, e.Born())
+func (d *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
+	if d.usesThreshold(e) {
+		d.detector.Heartbeat(e.ID, e.Incarnation, e.HeartbeatSequence, e.Born())
 		// An age that spans an outage of this node, or that slow gossip has raised, is no sample of the
 		// usual age.
-		if seen.After(j.outageEnd) && j.slackOf(e) == 0 {
-			j.detector.Completed(e.ID, age)
+		if seen.After(d.outageEnd) && d.slackOf(e) == 0 {
+			d.detector.Completed(e.ID, age)
 		}
 	}
-	if s := j.suspicion(e.ID); s != nil && j.clearedByHeartbeat(now, s, e) {
+	if s := d.suspicion(e.ID); s != nil && d.clearedByHeartbeat(now, s, e) {
 		if len(s.members) > 0 { // the suspicion has spread, and gossip would refute it too late
-			j.reportAlive(now, e.ID, false)
+			d.reportAlive(now, e.ID, false)
 		}
-		j.clearSuspicion(e.ID)
+		d.clearSuspicion(e.ID)
 	}
 	switch {
 	case e.State != view.Late:
-	case j.overdue(now, e): // the peer stays late, but the reading that made it so is of an older heartbeat
-		j.history(e.ID).decide(e, j.gossipReading(now, e))
+	case d.overdue(now, e): // the peer stays late, but the reading that made it so is of an older heartbeat
+		d.history(e.ID).decide(e, d.gossipReading(now, e))
 	default:
-		j.markOnTime(now, e)
+		d.markOnTime(now, e)
 	}
 }
 
 // clearedByHeartbeat reports whether a suspect's latest heartbeat ends the suspicion. One that was
 // produced more than refuteSlack after the suspicion began always does. An earlier one does if there is
 // no evidence against the peer and it is within its failure threshold.
-func (j *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry) bool {
+func (d *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry) bool {
 	if e.Born().After(s.since.Add(refuteSlack)) {
 		return true
 	}
 	noEvidence := s.failures+s.answers+s.reporters == 0
-	return noEvidence && !j.overdue(now, e)
+	return noEvidence && !d.overdue(now, e)
 }
 
 // Reported handles a member's report that a peer has failed. If inExchange is set, the hint came with a
 // gossip exchange and needs no refutation, because the response carries the latest heartbeats. The work
 // that false reports can cause is rate limited.
-func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, inExchange bool) {
-	if !Monitored(e) || j.Starting(now) {
+func (d *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, inExchange bool) {
+	if !Monitored(e) || d.Starting(now) {
 		return
 	}
 
-	s := j.suspicion(e.ID)
+	s := d.suspicion(e.ID)
 	exited := h.Exited && h.Incarnation == e.Incarnation
 	justSeen := now.Sub(e.Direct.Shown) < probeSpacing
 	justRefuted := s != nil && now.Sub(s.reportedAlive) < refuteTime
@@ -182,23 +182,23 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 	// evidence. An exit is different, because a process can exit right after a call.
 	recentlyAlive := (justSeen || justRefuted) && !exited
 	running := OneWay(e) || recentlyAlive
-	if running && !h.Stalled && !j.overdue(now, e) {
+	if running && !h.Stalled && !d.overdue(now, e) {
 		if !inExchange {
-			j.refute(now, from, e.ID)
+			d.refute(now, from, e.ID)
 		}
 		return
 	}
 
-	if j.Overloaded() && !exited {
+	if d.Overloaded() && !exited {
 		return
 	}
 	if s == nil {
-		if !j.outbox.allowHint(now) {
+		if !d.outbox.allowHint(now) {
 			return
 		}
-		s = j.suspect(now, e)
+		s = d.suspect(now, e)
 	}
-	if j.awaitsGossip(now, s) {
+	if d.awaitsGossip(now, s) {
 		return
 	}
 
@@ -215,22 +215,22 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 		s.exit()
 	}
 
-	j.report(now, s.hint(h.Stalled))
+	d.report(now, s.hint(h.Stalled))
 	switch {
 	case exited && s.refused:
-		j.conclude(now, s)
+		d.conclude(now, s)
 	case firstWitnessOfExit, now.Sub(s.probed) >= probeSpacing:
-		j.probe(now, s)
+		d.probe(now, s)
 	}
 }
 
 // SignOfLife records a sign of life from a peer that may be unreachable: it called this node (called),
 // or a member reached it. This does not keep a peer alive past its failure threshold.
-func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
-	if e == nil || j.overdue(now, e) {
+func (d *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
+	if e == nil || d.overdue(now, e) {
 		return
 	}
-	s := j.suspicion(e.ID)
+	s := d.suspicion(e.ID)
 	if s != nil && s.gone() && !called {
 		return // the member's report predates the exit
 	}
@@ -247,77 +247,77 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 	s.reportedAlive = now
 	if called {
 		s.exited = false
-		j.cfg.Node.Probe(now, e, false) // if it answers, other members will reach it too
+		d.cfg.Node.Probe(now, e, false) // if it answers, other members will reach it too
 	}
-	j.reportAlive(now, e.ID, called)
+	d.reportAlive(now, e.ID, called)
 }
 
 // Answered records a suspect's answer to a call that started at begun. reported is the suspect's
 // own account of its latest heartbeat.
-func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Heartbeat) {
-	s := j.suspicion(e.ID)
+func (d *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Heartbeat) {
+	s := d.suspicion(e.ID)
 	if s == nil {
 		return
 	}
 	s.probing = false
-	excessAge := j.stuck(now, e, reported)
-	pastThreshold := excessAge > 0 || j.overdue(now, e)
+	excessAge := d.stuck(now, e, reported)
+	pastThreshold := excessAge > 0 || d.overdue(now, e)
 	// The peer answered after begun, so this age excludes the time that the answer took to arrive.
-	missedPeriod := j.cfg.Strict || ownAge(begun, e, reported) > e.Period
+	missedPeriod := d.cfg.Strict || ownAge(begun, e, reported) > e.Period
 	switch {
 	case !Monitored(e):
-		j.clearSuspicion(e.ID)
+		d.clearSuspicion(e.ID)
 	case !pastThreshold || !missedPeriod: // the peer is making progress
-		j.clearSuspicion(e.ID)
+		d.clearSuspicion(e.ID)
 		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
-			j.refute(now, id, e.ID)
+			d.refute(now, id, e.ID)
 		}
-	case begun.After(j.outageEnd) && !j.Outdated(now, begun): // the answer is reliable evidence of a stall
+	case begun.After(d.outageEnd) && !d.Outdated(now, begun): // the answer is reliable evidence of a stall
 		proved := s.stalled && excessAge > probeSoon
-		j.noteStall(now, s, reported, proved)
+		d.noteStall(now, s, reported, proved)
 	}
 }
 
 // noteStall records that a suspect answered without making progress. Two such answers declare it
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
-func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Heartbeat, proved bool) {
+func (d *Detector) noteStall(now time.Time, s *suspicion, reported view.Heartbeat, proved bool) {
 	// The suspect answered, so the evidence that it is silent no longer holds.
 	s.failures = 0
 	s.calls = 0
 	s.refused = false
 	s.exited = false
 
-	r := j.answerReading(now, s.entry, reported)
-	j.markLate(now, s.entry, r)
+	r := d.answerReading(now, s.entry, reported)
+	d.markLate(now, s.entry, r)
 	s.answers++
 	if s.answers >= enough || proved {
 		s.since = now
-		j.declareDead(now, s, Stalled, r)
+		d.declareDead(now, s, Stalled, r)
 	}
 }
 
 // Met records the heartbeat that a peer reported about itself in a routine call. If the heartbeat
 // is too old, the peer becomes a suspect and is probed again.
-func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Heartbeat) {
+func (d *Detector) Met(now time.Time, e *view.Entry, reported view.Heartbeat) {
 	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence {
 		return
 	}
 	e.Direct.Met = now
-	s := j.suspicion(e.ID)
-	if s == nil && j.Sees(now) {
-		j.detector.Met(e.ID, reported.Sequence, ownAge(now, e, reported), e.Period)
+	s := d.suspicion(e.ID)
+	if s == nil && d.Sees(now) {
+		d.detector.Met(e.ID, reported.Sequence, ownAge(now, e, reported), e.Period)
 	}
-	if s != nil || j.stuck(now, e, reported) <= 0 {
+	if s != nil || d.stuck(now, e, reported) <= 0 {
 		return
 	}
-	s = j.suspect(now, e)
+	s = d.suspect(now, e)
 	if reported.Age <= e.Period { // the message was delayed or the peer is lying, and a probe shows which
-		j.probe(now, s)
+		d.probe(now, s)
 		return
 	}
 	s.probed = now // this call serves as the first probe
-	j.noteStall(now, s, reported, false)
+	d.noteStall(now, s, reported, false)
 }
 
 // ownAge returns the heartbeat age that a peer reported, but no less than the time since this node
@@ -329,127 +329,127 @@ func ownAge(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration
 // stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That threshold
 // is lower than the usual one, because the age includes no gossip delay. The result is negative within the
 // threshold, and 0 if the report cannot be assessed.
-func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
-	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence || !j.Sees(now) {
+func (d *Detector) stuck(now time.Time, e *view.Entry, reported view.Heartbeat) time.Duration {
+	if !Monitored(e) || e.HeartbeatSequence != reported.Sequence || !d.Sees(now) {
 		return 0
 	}
-	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
+	return ownAge(now, e, reported) - d.detector.Direct(e.ID, e.Period)
 }
 
 const controlSpacing = 250 * time.Millisecond
 
 // Deadline returns when Advance next has work to do, or the zero time if it has none.
-func (j *Detector) Deadline() time.Time {
-	flushFirst := !j.outbox.next.IsZero() && j.outbox.next.Before(j.control)
-	if j.control.IsZero() || flushFirst {
-		return j.outbox.next
+func (d *Detector) Deadline() time.Time {
+	flushFirst := !d.outbox.next.IsZero() && d.outbox.next.Before(d.control)
+	if d.control.IsZero() || flushFirst {
+		return d.outbox.next
 	}
-	return j.control
+	return d.control
 }
 
 // Advance sends the queued reports and the control probe that are due.
-func (j *Detector) Advance(now time.Time) {
-	j.ran = now
-	if !j.outbox.next.IsZero() && !now.Before(j.outbox.next) {
-		j.flush(now)
+func (d *Detector) Advance(now time.Time) {
+	d.ran = now
+	if !d.outbox.next.IsZero() && !now.Before(d.outbox.next) {
+		d.flush(now)
 	}
-	if j.control.IsZero() || now.Before(j.control) {
+	if d.control.IsZero() || now.Before(d.control) {
 		return
 	}
-	j.control = time.Time{}
+	d.control = time.Time{}
 
-	j.Decide(now) // a verdict may be waiting for a control probe that sendControl has postponed
-	for _, s := range j.suspects {
+	d.Decide(now) // a verdict may be waiting for a control probe that sendControl has postponed
+	for _, s := range d.suspects {
 		// A pending probe needs a control probe, unless another peer has answered a call since the probe
 		// began, and some peer was heard well into the probe.
-		if s.probing && (!j.answeredSince(s.probed, s.id) || !j.heard.After(s.probed.Add(heardAfter))) {
-			j.sendControl(now, s.id) // one answer shows, for all suspects, that this node is connected
-			j.scheduleControl(now.Add(controlSpacing))
+		if s.probing && (!d.answeredSince(s.probed, s.id) || !d.heard.After(s.probed.Add(heardAfter))) {
+			d.sendControl(now, s.id) // one answer shows, for all suspects, that this node is connected
+			d.scheduleControl(now.Add(controlSpacing))
 			return
 		}
 	}
 }
 
 // Stop cancels all pending reports and probes. Call it when the node leaves.
-func (j *Detector) Stop() {
-	j.control = time.Time{}
-	j.outbox.next = time.Time{}
-	j.suspects = nil
+func (d *Detector) Stop() {
+	d.control = time.Time{}
+	d.outbox.next = time.Time{}
+	d.suspects = nil
 }
 
 // probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
 // skipped if another peer answers first.
-func (j *Detector) probe(now time.Time, s *suspicion) {
-	probing := lists.Count(j.suspects, func(o *suspicion) bool { return o.probing })
-	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || j.awaitsBacklog(now, s) || !j.allowProbe(now, s) {
+func (d *Detector) probe(now time.Time, s *suspicion) {
+	probing := lists.Count(d.suspects, func(o *suspicion) bool { return o.probing })
+	if s.probing || probing >= maxProbing || d.awaitsGossip(now, s) || d.awaitsBacklog(now, s) || !d.allowProbe(now, s) {
 		return
 	}
 	s.probing = true
 	s.probed = now
-	j.cfg.Node.Probe(now, s.entry, s.failures > 0)
-	j.scheduleControl(now.Add(controlDelay))
+	d.cfg.Node.Probe(now, s.entry, s.failures > 0)
+	d.scheduleControl(now.Add(controlDelay))
 }
 
 // awaitsGossip reports whether to wait for a heartbeat instead of probing and reporting a relayed suspect.
 // Many suspects at once suggest that a relay has restarted. If all the members behind it were probed, the
 // handshakes would use up the relay's rate limit.
-func (j *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
-	relayMayHaveFailed := len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0
+func (d *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
+	relayMayHaveFailed := len(d.suspects) > fewSuspects && len(s.entry.Relays) > 0
 	return relayMayHaveFailed && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
 }
 
 // awaitsBacklog reports whether a suspect is spared probes until it has caught up with its handshakes. One whose
 // process has exited has none.
-func (j *Detector) awaitsBacklog(now time.Time, s *suspicion) bool {
-	return !s.exited && j.cfg.Node.Backlogged(now, s.id)
+func (d *Detector) awaitsBacklog(now time.Time, s *suspicion) bool {
+	return !s.exited && d.cfg.Node.Backlogged(now, s.id)
 }
 
 // scheduleControl schedules a control probe for the given time, unless one is due earlier.
-func (j *Detector) scheduleControl(at time.Time) {
-	if j.control.IsZero() || at.Before(j.control) {
-		j.control = at
+func (d *Detector) scheduleControl(at time.Time) {
+	if d.control.IsZero() || at.Before(d.control) {
+		d.control = at
 	}
 }
 
 // sendControl sends a control probe to a peer that is not suspected. An answer shows that this
 // node's own connectivity works. The probe names the suspects so that the peer can refute them,
 // because pushed refutations alone miss one node in twenty.
-func (j *Detector) sendControl(now time.Time, except pki.ID) {
+func (d *Detector) sendControl(now time.Time, except pki.ID) {
 	spacing := controlSpacing
-	if j.Overloaded() {
+	if d.Overloaded() {
 		spacing = overloadSpacing
 	}
-	if next := j.lastControl.Add(spacing); now.Before(next) {
-		j.scheduleControl(next)
+	if next := d.lastControl.Add(spacing); now.Before(next) {
+		d.scheduleControl(next)
 		return
 	}
 
-	candidates := j.controlCandidates(except)
+	candidates := d.controlCandidates(except)
 	if len(candidates) == 0 {
 		return
 	}
 
-	j.lastControl = now
-	target := candidates[j.cfg.Random.IntN(len(candidates))]
-	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {
-		j.cfg.Node.Suspect(now, target.ID, hints)
+	d.lastControl = now
+	target := candidates[d.cfg.Random.IntN(len(candidates))]
+	if hints := d.unanswered(); len(hints) > 0 && !d.cfg.Silent {
+		d.cfg.Node.Suspect(now, target.ID, hints)
 	} else {
-		j.cfg.Node.Probe(now, target, false)
+		d.cfg.Node.Probe(now, target, false)
 	}
 }
 
 // controlCandidates returns the peers that may receive a control probe on behalf of a suspect.
-func (j *Detector) controlCandidates(suspect pki.ID) []*view.Entry {
-	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != suspect && j.suspicion(e.ID) == nil }
+func (d *Detector) controlCandidates(suspect pki.ID) []*view.Entry {
+	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != suspect && d.suspicion(e.ID) == nil }
 
 	// Active peers are preferred, because calling them needs no handshake.
-	active := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
+	active := lists.Filter(lists.Map(d.cfg.Node.Active(), d.cfg.View.Get), usable)
 	if len(active) == 0 {
-		return lists.Filter(j.cfg.View.Entries(), usable)
+		return lists.Filter(d.cfg.View.Entries(), usable)
 	}
 
 	// Only a member that lists the suspect can refute. In a partial view, few may, but those that reported it do.
-	if s := j.suspicion(suspect); s != nil && j.viewIsFull() {
+	if s := d.suspicion(suspect); s != nil && d.viewIsFull() {
 		reporters := lists.Filter(active, func(e *view.Entry) bool { return slices.Contains(s.members[:s.reporters], e.ID) })
 		if len(reporters) > 0 {
 			return reporters
@@ -460,8 +460,8 @@ func (j *Detector) controlCandidates(suspect pki.ID) []*view.Entry {
 
 // unanswered returns hints for the suspects that do not answer. It omits a single failed call that
 // no member confirms, which is probably a lost message.
-func (j *Detector) unanswered() (hints []Hint) {
-	for _, s := range j.suspects {
+func (d *Detector) unanswered() (hints []Hint) {
+	for _, s := range d.suspects {
 		if s.failures > 0 && s.failures+s.reporters >= enough && len(hints) < MaxHints {
 			hints = append(hints, s.hint(false))
 		}
@@ -470,64 +470,64 @@ func (j *Detector) unanswered() (hints []Hint) {
 }
 
 // Heard records an incoming call from a peer.
-func (j *Detector) Heard(now time.Time, from pki.ID) {
+func (d *Detector) Heard(now time.Time, from pki.ID) {
 	// After a gap without incoming calls, refutations may have been blocked, so they get more time; see
 	// graceEnd.
-	if now.Sub(j.called) > refuteTime {
-		for _, s := range j.suspects {
+	if now.Sub(d.called) > refuteTime {
+		for _, s := range d.suspects {
 			if s.failures > 0 {
 				s.grace.reopened = now
 			}
 		}
 	}
-	j.called = now
-	j.noteHeard(now)
-	j.SignOfLife(now, j.cfg.View.Get(from), true)
+	d.called = now
+	d.noteHeard(now)
+	d.SignOfLife(now, d.cfg.View.Get(from), true)
 }
 
 // noteHeard records that a peer was heard, which ends an outage if this node was cut off.
-func (j *Detector) noteHeard(now time.Time) {
-	if j.cutOff { // suspicions formed while this node was cut off are meaningless
-		j.cutOff = false
-		j.outageEnd = now
-		j.suspects = nil
+func (d *Detector) noteHeard(now time.Time) {
+	if d.cutOff { // suspicions formed while this node was cut off are meaningless
+		d.cutOff = false
+		d.outageEnd = now
+		d.suspects = nil
 	}
-	j.heard = now
-	j.failingSince = time.Time{}
+	d.heard = now
+	d.failingSince = time.Time{}
 }
 
 // HeardAnswer records a peer's answer to a call that started at begun. A verdict on another peer
 // may have been waiting for that answer; see [Detector.Decide].
-func (j *Detector) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
-	j.noteHeard(now)
-	if e := j.cfg.View.Get(from); e != nil {
+func (d *Detector) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
+	d.noteHeard(now)
+	if e := d.cfg.View.Get(from); e != nil {
 		e.Direct.Answered = now
 	}
-	j.answered(from, begun)
+	d.answered(from, begun)
 }
 
 // Decide re-evaluates the suspects whose verdicts were waiting for an answer from another peer.
-func (j *Detector) Decide(now time.Time) {
-	for i := len(j.suspects) - 1; i >= 0; i-- { // backward, because conclude can remove suspects
-		if i < len(j.suspects) && j.suspects[i].failures >= enough && Monitored(j.suspects[i].entry) {
-			j.conclude(now, j.suspects[i])
+func (d *Detector) Decide(now time.Time) {
+	for i := len(d.suspects) - 1; i >= 0; i-- { // backward, because conclude can remove suspects
+		if i < len(d.suspects) && d.suspects[i].failures >= enough && Monitored(d.suspects[i].entry) {
+			d.conclude(now, d.suspects[i])
 		}
 	}
 }
 
 // Slept records that the process was paused past the time when Advance was due, and discards all
 // suspicions. It returns the result of [Detector.Halted].
-func (j *Detector) Slept(due, now time.Time) (halted bool) {
-	if !due.Before(j.outageEnd) { // otherwise, this pause has been noticed before
-		j.overload.add(now, overslept)
+func (d *Detector) Slept(due, now time.Time) (halted bool) {
+	if !due.Before(d.outageEnd) { // otherwise, this pause has been noticed before
+		d.overload.add(now, overslept)
 	}
-	j.pauses.note(latest(j.ran, j.heard), due, now)
-	j.outageEnd = now
-	j.answers = [2]answer{}
-	j.suspects = nil
-	return j.Halted(now)
+	d.pauses.note(latest(d.ran, d.heard), due, now)
+	d.outageEnd = now
+	d.answers = [2]answer{}
+	d.suspects = nil
+	return d.Halted(now)
 }
 
 // Halted reports whether the process has recently been paused repeatedly and for most of the time.
 // Such a node is unhealthy and must not report progress.
-func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }
+func (d *Detector) Halted(now time.Time) bool { return d.pauses.excessive(now) }

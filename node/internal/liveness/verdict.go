@@ -30,14 +30,14 @@ type Verdict struct {
 	Cause     Cause
 	Age       time.Duration // age of the peer's latest heartbeat
 	Limit     time.Duration // the failure threshold that applied; 0 if there was none yet
-	Own       time.Duration // the peer's usual heartbeat interval; 0 for a client-mode member
+	Interval  time.Duration // the peer's usual heartbeat interval; 0 for a client-mode member
 	Failures  int           // failed calls since the peer last showed that it was alive
 	Witnesses int           // other members that reported the peer; at most 8 are counted
 }
 
 // Verdict returns the evidence against a dead peer, or nil if the peer is not dead.
-func (j *Detector) Verdict(e *view.Entry) *Verdict {
-	hist := j.histories[e.ID]
+func (d *Detector) Verdict(e *view.Entry) *Verdict {
+	hist := d.histories[e.ID]
 	if hist == nil || e.State != view.Dead {
 		return nil
 	}
@@ -46,13 +46,13 @@ func (j *Detector) Verdict(e *view.Entry) *Verdict {
 }
 
 // verdictOn collects the evidence against a suspect that is about to be declared dead.
-func (j *Detector) verdictOn(now time.Time, s *suspicion, why DeathReason, r reading) Verdict {
+func (d *Detector) verdictOn(now time.Time, s *suspicion, why DeathReason, r reading) Verdict {
 	e := s.entry
 	if !e.Server() {
 		return Verdict{At: now, Cause: CauseNoCalls, Age: r.age, Limit: r.limit}
 	}
 	v := Verdict{
-		At: now, Age: r.age, Limit: r.limit, Own: j.detector.Own(e.ID, e.Period),
+		At: now, Age: r.age, Limit: r.limit, Interval: d.detector.Own(e.ID, e.Period),
 		Failures: s.calls, Witnesses: s.reporters,
 	}
 	switch {
@@ -60,7 +60,7 @@ func (j *Detector) verdictOn(now time.Time, s *suspicion, why DeathReason, r rea
 		v.Cause = CauseStalled
 	case s.gone():
 		v.Cause = CauseExited
-	case !j.unrefuted(now, s): // the heartbeat age ended the grace period early
+	case !d.unrefuted(now, s): // the heartbeat age ended the grace period early
 		v.Cause = CauseOverdue
 	case s.refused:
 		v.Cause = CauseRefused
@@ -98,25 +98,25 @@ func (h *history) resumed(e *view.Entry) bool {
 }
 
 // declareDead marks a suspect dead, records the evidence and notifies the node.
-func (j *Detector) declareDead(now time.Time, s *suspicion, why DeathReason, r reading) {
+func (d *Detector) declareDead(now time.Time, s *suspicion, why DeathReason, r reading) {
 	e := s.entry
-	hist := j.history(e.ID)
-	hist.verdict = j.verdictOn(now, s, why, r)
+	hist := d.history(e.ID)
+	hist.verdict = d.verdictOn(now, s, why, r)
 	hist.decide(e, r)
-	hist.silent = j.SilentSince(e)
-	hist.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
+	hist.silent = d.SilentSince(e)
+	hist.past.Fell(now, e.Born(), why, d.detector.Own(e.ID, e.Period))
 	hist.since = s.since
 	hist.incarnation = e.Incarnation
-	j.detector.Fell(e.ID)
+	d.detector.Fell(e.ID)
 	text := s.describe(why) + hist.describe(now)
-	j.clearSuspicion(e.ID)
-	j.cfg.View.Convict(now, e.ID, why.String())
+	d.clearSuspicion(e.ID)
+	d.cfg.View.Convict(now, e.ID, why.String())
 	hint := s.hint(why == Stalled)
 	if hint.Stalled { // conclude has already reported a silent server
-		j.report(now, hint)
+		d.report(now, hint)
 	}
-	j.repeat(now, e, hint)
-	j.cfg.Node.Judged(now, e, text)
+	d.repeat(now, e, hint)
+	d.cfg.Node.Judged(now, e, text)
 }
 
 // describe returns a summary of the evidence for a verdict.
@@ -143,22 +143,22 @@ func (h *history) describe(now time.Time) string {
 }
 
 // history returns a peer's history, creating it if there is none.
-func (j *Detector) history(id pki.ID) *history {
-	hist := j.histories[id]
+func (d *Detector) history(id pki.ID) *history {
+	hist := d.histories[id]
 	if hist == nil {
 		hist = &history{}
-		j.histories[id] = hist
+		d.histories[id] = hist
 	}
 	return hist
 }
 
 // Returns reports whether a newly received heartbeat revives a dead or unheard peer. A heartbeat
 // from before the failure was merely delayed, and does not count.
-func (j *Detector) Returns(now time.Time, e *view.Entry) bool {
-	if limit := j.limitOf(e); limit > 0 && e.Age(now) > limit {
+func (d *Detector) Returns(now time.Time, e *view.Entry) bool {
+	if limit := d.limitOf(e); limit > 0 && e.Age(now) > limit {
 		return false // the heartbeat is already overdue
 	}
-	hist := j.histories[e.ID]
+	hist := d.histories[e.ID]
 	if e.State != view.Dead || hist == nil {
 		return true
 	}
@@ -172,11 +172,11 @@ type Recovery struct {
 }
 
 // Recovery returns the progress of a dead peer's return, or zero if the peer is not dead.
-func (j *Detector) Recovery(now time.Time, e *view.Entry) Recovery {
-	hist := j.histories[e.ID]
+func (d *Detector) Recovery(now time.Time, e *view.Entry) Recovery {
+	hist := d.histories[e.ID]
 	if hist == nil || e.State != view.Dead {
 		return Recovery{}
 	}
 	newHeartbeat := e.HeartbeatSequence > 0 && !hist.seen.Equal(e.Seen)
-	return Recovery{Resumed: newHeartbeat && hist.resumed(e) && !j.overdue(now, e), Hold: hist.past.HeldFor(now)}
+	return Recovery{Resumed: newHeartbeat && hist.resumed(e) && !d.overdue(now, e), Hold: hist.past.HeldFor(now)}
 }

@@ -30,7 +30,7 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 				t.Fatalf("no verdict; the peer is %s", w.state(p))
 			}
 			byAge := cause == CauseOverdue || cause == CauseStalled
-			wrongFigures := !v.At.Equal(e.Since) || v.Age < e.Age(v.At) || v.Limit == 0 || v.Own == 0
+			wrongFigures := !v.At.Equal(e.Since) || v.Age < e.Age(v.At) || v.Limit == 0 || v.Interval == 0
 			wrongAge := byAge && v.Age <= v.Limit
 			wrongFailures := (v.Failures == 0) != (cause == CauseStalled) // only a stalled peer has no failed calls
 			if v.Cause != cause || wrongFigures || wrongAge || wrongFailures {

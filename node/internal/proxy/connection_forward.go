@@ -109,7 +109,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		}
 	}
 
-	_, err = up.Offer(ctx, f.rule, call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
+	_, err = up.TryProviders(ctx, f.rule, call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
 		return f.connect(ctx, client, conn, seen)
 	})
 	err = call.End(err)

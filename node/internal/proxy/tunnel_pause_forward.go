@@ -148,7 +148,7 @@ func (f *forward) offerPaused(ctx context.Context, s *socket, waited time.Durati
 	}
 
 	var attemptErr error
-	_, err = up.Offer(ctx, f.rule, s.call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
+	_, err = up.TryProviders(ctx, f.rule, s.call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
 		seen.Only = s.provider
 		seen.Test = true // a provider that is not back yet has not failed
 		var unopened bool

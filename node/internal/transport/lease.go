@@ -17,9 +17,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Loan is a lease on a peer's slot in a pool, for a connection that a balancer opens with the
+// A Lease holds a peer's slot in a pool, for a connection that a balancer opens with the
 // pool's ServiceOptions. The peer stays in the pool while it has a lease.
-type Loan struct {
+type Lease struct {
 	pool   *Pool
 	id     pki.ID
 	peer   *pooled
@@ -29,7 +29,7 @@ type Loan struct {
 
 // Lend leases a slot for a connection to a peer. redial is called when the connection should be
 // replaced, and must not block.
-func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Loan, error) {
+func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Lease, error) {
 	var evicted []*grpc.ClientConn
 	defer func() { closeAll(evicted) }()
 	p.mu.Lock()
@@ -38,9 +38,9 @@ func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Loan, error)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", id, err)
 	}
-	l := &Loan{pool: p, id: id, peer: peer, redial: redial}
+	l := &Lease{pool: p, id: id, peer: peer, redial: redial}
 	if peer.leases == nil {
-		peer.leases = map[*Loan]struct{}{}
+		peer.leases = map[*Lease]struct{}{}
 	}
 	peer.leases[l] = struct{}{}
 	p.peers[id] = peer
@@ -49,7 +49,7 @@ func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Loan, error)
 }
 
 // Return releases the lease. Calls in flight are still counted until they end.
-func (l *Loan) Return() {
+func (l *Lease) Return() {
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,19 +62,19 @@ func (l *Loan) Return() {
 
 // KeepPaths adds the paths by which the peer's direct connections began to its current ones. If this node is
 // one of the peer's relays, it also moves that path ahead of the other relays.
-func (l *Loan) KeepPaths(paths []string) []string {
+func (l *Lease) KeepPaths(paths []string) []string {
 	return l.pool.config.Registry.Direct.KeepPaths(l.id, l.pool.ownLinkFirst(paths))
 }
 
 // Note records the state of the connection.
-func (l *Loan) Note(s connectivity.State) { l.state.Store(uint32(s)) } //nolint:gosec // 0 to 4
+func (l *Lease) Note(s connectivity.State) { l.state.Store(uint32(s)) } //nolint:gosec // 0 to 4
 
 // Begin counts the start of a call.
-func (l *Loan) Begin() { l.peer.conns[forServices].begin() }
+func (l *Lease) Begin() { l.peer.conns[forServices].begin() }
 
 // End counts the end of a call. A call that was not sent, and moved to another connection, is not
 // counted.
-func (l *Loan) End(err error, sent bool) { l.peer.conns[forServices].endIfSent(err, sent) }
+func (l *Lease) End(err error, sent bool) { l.peer.conns[forServices].endIfSent(err, sent) }
 
 // ServiceOptions returns the dial options for connections in leased slots: the node's credentials,
 // its dialer and the limits for application calls. Each address must carry the ID of the node that

@@ -18,10 +18,10 @@ func TestLeasedPoolSlots(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		notified := 0
-		lend := func(i int) (*Loan, error) {
+		lend := func(i int) (*Lease, error) {
 			return n.pool.Lend(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}, func() { notified++ })
 		}
-		var leases []*Loan
+		var leases []*Lease
 		for i := range MaxPool {
 			l, err := lend(i)
 			if err != nil {
@@ -71,7 +71,7 @@ func TestLeasedPoolSlots(t *testing.T) {
 
 // Begin and End run for every call on a leased connection, so they must not allocate.
 func TestCountingACallAllocatesNothing(t *testing.T) {
-	l := &Loan{peer: newPooled(nil)}
+	l := &Lease{peer: newPooled(nil)}
 	if n := testing.AllocsPerRun(100, func() { l.Begin(); l.End(nil, true) }); n != 0 {
 		t.Errorf("got %v allocations per call, want 0", n)
 	}

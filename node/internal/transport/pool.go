@@ -101,7 +101,7 @@ type pooled struct {
 	conns     [uses]*peerConn
 	gossip    [2]*peerConn     // the two that swapFallback exchanges in conns; constant, so it needs no lock
 	latency   latency.Estimate // as last passed to Pool.Note
-	leases    map[*Loan]struct{}
+	leases    map[*Lease]struct{}
 	wanted    bool // at the last Pool.Sweep
 }
 

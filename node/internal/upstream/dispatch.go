@@ -32,7 +32,7 @@ type Try func(conn grpc.ClientConnInterface, a *Attempt) (again bool, err error)
 func (h *Holder) Dispatch(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) error {
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		u := h.Acquire()
-		again, err := u.Offer(ctx, rule, call, try)
+		again, err := u.TryProviders(ctx, rule, call, try)
 		h.Release(u)
 
 		switch {
@@ -62,9 +62,9 @@ func (u *Upstream) denialOr(err error, rule *inflight.Rule, call *inflight.Call)
 	return rule.Deny(excluded)
 }
 
-// Offer tries the providers that are available now, until one takes the call or none is left. It reports whether the
+// TryProviders tries the providers that are available now, until one takes the call or none is left. It reports whether the
 // call may be offered again later.
-func (u *Upstream) Offer(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) (again bool, err error) {
+func (u *Upstream) TryProviders(ctx context.Context, rule *inflight.Rule, call *inflight.Call, try Try) (again bool, err error) {
 	if allowsNobody := u.Allow == config.Allow() || !u.Allow.IsSet(); allowsNobody {
 		_, checks := u.survey(nil)
 		u.remember(checks)
@@ -86,7 +86,7 @@ func (u *Upstream) Offer(ctx context.Context, rule *inflight.Rule, call *infligh
 	return again, err
 }
 
-// offerToMember is Offer for a caller that has chosen the only provider.
+// offerToMember is TryProviders for a caller that has chosen the only provider.
 func (u *Upstream) offerToMember(call *inflight.Call, try Try) (again bool, err error) {
 	a := u.newAttempt(call)
 	a.Last.Store(true)
@@ -100,7 +100,7 @@ func (u *Upstream) offerToMember(call *inflight.Call, try Try) (again bool, err 
 	return again && u.Wait, err
 }
 
-// offerToEach is Offer on the load-balanced connection. It also returns the last attempt.
+// offerToEach is TryProviders on the load-balanced connection. It also returns the last attempt.
 func (u *Upstream) offerToEach(ctx context.Context, conn *grpc.ClientConn, call *inflight.Call, try Try) (a *Attempt, again bool, err error) {
 	var refused inflight.Refusals
 	var refusal error // of the latest provider

@@ -59,14 +59,14 @@ const (
 	// samples and has space for them.
 	FeatureShares = 4194304
 
-	FeatureOffers = 8388608  // the Offer call
-	FeatureFollow = 16777216 // the Follow call, and still slower exchanges while nothing changes
+	FeatureSampleOffers = 8388608  // the Offer call
+	FeatureFollow       = 16777216 // the Follow call, and still slower exchanges while nothing changes
 
 	// Features is the set of the flags that depend only on the version.
 	Features = FeatureRevocations | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureCertRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
 		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices |
-		FeatureInspection | FeatureConfirmations | FeatureOffers | FeatureFollow
+		FeatureInspection | FeatureConfirmations | FeatureSampleOffers | FeatureFollow
 )
 
 // A MemberRecord is a member record: a node's signed description of itself. It is immutable and passed

@@ -97,7 +97,7 @@ func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hintsSent 
 	return m, err
 }
 
-// probeRequest validates a probe. Its MemberRecord field holds the low 16 bits of a member record's
+// probeRequest validates a probe. Its contact field holds the low 16 bits of a member record's
 // sequence.
 func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) {
 	if pb.GetContact() > math.MaxUint16 {

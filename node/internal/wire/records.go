@@ -15,7 +15,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// This file maps the kinds of signed records to the protocol, in which each has its own RPC and fields.
+// This file maps the kinds of signed records to the protocol, in which each has its own RPC and fields. There,
+// revocation records are called rulings, and certificate revocations are called revocations.
 
 // An exchange is an ExchangeRequest or ExchangeResponse.
 type exchange interface {
@@ -130,7 +131,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		m.Kind, name = gossip.Nominations, "nominations"
 		m.Versions, err = nominationVersions(pb.GetVersions())
 	case *gossippb.RulingsRequest:
-		m.Kind, name = gossip.Revocations, "rulings"
+		m.Kind, name = gossip.Revocations, "revocation records"
 		m.Saved = pb.GetSaved()
 		if m.Held, err = parseHashes(pb.GetHeld(), records.MaxRevocations); err == nil {
 			m.Offered.Revocations, err = g.revocations(pb.GetOffered())

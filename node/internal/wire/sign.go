@@ -46,7 +46,7 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Member
 		c.LeaveProof = view.Link{}
 		b, err = encodeMemberRecord(network, c, c.Chain.Bytes())
 	}
-	const sampleFeatures = view.FeatureConfirmations | view.FeatureShares | view.FeatureOffers
+	const sampleFeatures = view.FeatureConfirmations | view.FeatureShares | view.FeatureSampleOffers
 	if err != nil && (c.Features&sampleFeatures != 0 || c.Capacity != 0) { // peers replicate without them too
 		c.Features &^= sampleFeatures
 		c.Capacity = 0
