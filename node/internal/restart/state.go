@@ -17,13 +17,20 @@ import (
 // A state is what a node remembers across a restart although it would not save it, because it holds only for moments.
 type state struct {
 	Reach   *gossip.Reach  `json:"reach"`
-	Relays  []pki.Envelope `json:"relays"`  // the member records of Reach.Relays
-	Servers []pki.Envelope `json:"servers"` // those of Reach.Servers
+	Relays  []signedRecord `json:"relays"`  // the member records of Reach.Relays
+	Servers []signedRecord `json:"servers"` // those of Reach.Servers
 	Edges   []relay.Edge   `json:"edges"`
 
 	Backends []proxy.KnownBackend `json:"backends,omitempty"`
 
 	CaughtUpAt time.Time `json:"caught_up_at,omitzero"` // see gossip.Saved
+}
+
+// A signedRecord is a [pki.Envelope] with the keys of the handover format.
+type signedRecord struct {
+	Key       pki.Key `json:"Key"`
+	Payload   []byte  `json:"Payload"`
+	Signature []byte  `json:"Seal"`
 }
 
 // KeepPaths records how peers reach the node, and which members it relays for. It does nothing if reach is nil.
@@ -33,7 +40,7 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 	}
 	r.state.Reach = reach
 	r.state.Edges = edges
-	envelope := func(record *view.MemberRecord) pki.Envelope { return record.Envelope }
+	envelope := func(record *view.MemberRecord) signedRecord { return signedRecord(record.Envelope) }
 	r.state.Relays = lists.Map(reach.Relays, envelope)
 	r.state.Servers = lists.Map(reach.Servers, envelope)
 }
@@ -62,9 +69,9 @@ func (in Inheritance) Restore(saved *gossip.Saved, gate *wire.Gate) {
 }
 
 // verified returns the member records that still verify.
-func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.MemberRecord) {
+func verified(gate *wire.Gate, envelopes []signedRecord) (records []*view.MemberRecord) {
 	for _, signed := range envelopes {
-		if record, err := gate.MemberRecord(time.Now(), wire.Envelope(signed)); err == nil {
+		if record, err := gate.MemberRecord(time.Now(), wire.Envelope(pki.Envelope(signed))); err == nil {
 			records = append(records, record)
 		}
 	}
