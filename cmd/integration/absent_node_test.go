@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"os"
 	"regexp"
 	"runtime"
 	"strings"
@@ -23,7 +25,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// rulesOfAbsentNode gives the commands that edit rules something to change.
+// rulesOfAbsentNode gives the commands that edit rules something to change. It takes the path of a program.
 const rulesOfAbsentNode = `name = "old"
 
 [[route]]
@@ -40,7 +42,7 @@ allow = ["*"]
 
 [[on]]
 event = ["alive"]
-run = ["/bin/true"]
+run = [%q]
 `
 
 var (
@@ -58,7 +60,7 @@ func errNodeStopped() error {
 // absentNode returns a data directory with an admin socket that nothing serves yet.
 func absentNode(t *testing.T) (dir string, socket net.Listener) {
 	dir = testenv.ShortTempDir(t)
-	if err := clitest.WriteFile(dir, config.FileName, rulesOfAbsentNode); err != nil {
+	if err := clitest.WriteFile(dir, config.FileName, fmt.Sprintf(rulesOfAbsentNode, must(os.Executable()))); err != nil {
 		t.Fatal(err)
 	}
 	socket, err := net.Listen("unix", host.AdminSocket(dir))
