@@ -67,6 +67,9 @@ func (s *Samples) lockForPass() (previous signature.Sum, busy bool) {
 				return signature.Sum{}, false
 			}
 			s.resumed = true
+			if s.inner != nil { // changes since the opening have outdated the sum of that time
+				s.primePass()
+			}
 			resumed = s.resume()
 		}
 
