@@ -290,8 +290,9 @@ func TestExactFitIsNotAShare(t *testing.T) {
 	nw := newShareNetwork(t, 3, 100)
 	a, b := nw.join(97), nw.join(3)
 	nw.settle()
-	if sumA, sumB := testutil.Must(a.Pass()), testutil.Must(b.Pass()); !sumA.Signature().Equal(sumB.Signature()) {
-		t.Errorf("stores with the same samples publish %v and %v", sumA.Signature().Mean, sumB.Signature().Mean)
+	sumA, sumB := testutil.Must(a.Pass()), testutil.Must(b.Pass())
+	if sumA.Count() != 100 || !sumA.Signature().Equal(sumB.Signature()) {
+		t.Errorf("stores with the same 100 samples publish %v and %v", sumA.Signature().Mean, sumB.Signature().Mean)
 	}
 }
 
