@@ -140,6 +140,7 @@ func (r *Response) forwardedHeaders(headers fields, request *Request) fields {
 	if r.Last {
 		options = append(options, "close")
 	} else if request.http10 {
+		// RFC 9112, section 9.3, forbids this for a proxy, but a direct connection would stay open too.
 		options = append(options, "keep-alive")
 	}
 	if len(options) > 0 {
