@@ -150,6 +150,7 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 
 // The first two addresses of a token accept connections and never respond. The joiner times out on each and moves on to
 // the next.
+// Each such address delays the join by a few seconds.
 func TestJoinerSkipsUnresponsiveAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()

@@ -160,6 +160,7 @@ func (g *bulkSender) Transfer(stream gossippb.Gossip_TransferServer) error {
 }
 
 // A bulk response is limited in bytes, items and time. A response that exceeds a limit or ends early is an error.
+// One with tiny items or without end makes the node wait 2 s, and return to small batches for a while.
 func TestBulkResponseLimits(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()

@@ -192,6 +192,7 @@ func TestOwnRouteNeedsTheSetting(t *testing.T) {
 }
 
 // A route whose backend is another name of the node's own forward refuses the node's calls, and stops connecting.
+// A loop through another program goes unnoticed, and runs until it reaches the limit on concurrent calls.
 func TestLocalRouteRefusesALoop(t *testing.T) {
 	forEachLocalKind(t, func(nw *testNetwork, kind localKind) {
 		const alias, port = "alias.example:9100", "127.0.0.1:9100" // on the in-memory network

@@ -14,6 +14,7 @@ import (
 
 // An unauthenticated client provokes refusals as fast as the registration limits allow, to push older events out of the
 // list. After a burst, its refusals are suppressed and counted. The refusal of a real token is still listed.
+// The suppressed refusals appear once per minute, with a count.
 func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()

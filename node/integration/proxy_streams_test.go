@@ -100,6 +100,7 @@ func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 }
 
 // A compressed call stays compressed between the nodes, and the message limit applies to its decompressed size.
+// A small message that expands enormously thus costs CPU time only until decompression stops at proxy.max_message.
 func TestCompressedCalls(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		before := p.own.parts.Self.Member().Registry.Traffic().Socket

@@ -513,6 +513,7 @@ func dropPickups(drops func(relay.Opening) bool) func(*testNode) {
 // An edge picks up connections in plain text by default, and over TLS if it is behind a proxy or a firewall drops plain
 // pickups. Pickups over TLS admit neither non-members nor unknown tickets.
 // The outer session grants nothing, because caller and edge authenticate each other inside it.
+// The edge does not verify the relay, so the ticket is not hidden from an attacker on the path.
 func TestPickupOverTLS(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {

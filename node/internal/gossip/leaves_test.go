@@ -154,6 +154,8 @@ func TestFallbackSpreadsAndEnds(t *testing.T) {
 
 // A member that invents notices, within the limit or far beyond it, hides no leave and causes none. What each other node
 // sends stays bounded.
+// The flood costs each about 7 KB/s of payload, and up to 3.6 KB more for a response. It can also force the fallback,
+// in which each real leave costs a node about 5 KB.
 func TestFloodOfLeaveNotices(t *testing.T) {
 	for _, perSecond := range []int{noticeRate - 2, 2000} {
 		t.Run(fmt.Sprint(perSecond), func(t *testing.T) {

@@ -232,6 +232,7 @@ func TestTokenAddressesIncludeRelay(t *testing.T) {
 
 // A relay whose state changes ten times a second causes few new member records. Peers ignore a node that publishes
 // records too fast, and would then declare it dead.
+// A relay can still report falsely that it is throttling.
 func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 	b, relay := relayedBench(t)
 	records := map[uint64]bool{}

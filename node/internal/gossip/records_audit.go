@@ -183,7 +183,8 @@ func (e batchEffects) newVouches(r, earlier pki.Revocation, others *pki.Revocati
 	})
 }
 
-// auditRevocations logs the revocation records that are new to this node.
+// auditRevocations logs the revocation records that are new to this node. A record that evicts a subject and vouches
+// for a member is logged only as a vouch if that subject was evicted already.
 func (sr *signedRecords) auditRevocations(prior priorRevocations, taken []records.SignedRevocation) {
 	if sr.cfg.Terse {
 		return

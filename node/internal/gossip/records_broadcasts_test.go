@@ -114,6 +114,7 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 // A compromised node broadcasts and is evicted. A member that pulls later does not get the broadcast, because it may
 // not know of the eviction yet. After a vouch for the sender, the broadcast is passed on again. Members that know of
 // the eviction also skip the handler runs that they have queued for it.
+// The broadcast occupies the table for its ten minutes all the same.
 func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, late := nw.nodes[0], nw.nodes[1], nw.nodes[2]

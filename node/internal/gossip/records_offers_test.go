@@ -76,6 +76,7 @@ func TestInterruptedOfferIsRepeated(t *testing.T) {
 }
 
 // A server limits the size of an offer and the number of incomplete ones, and discards those that are abandoned.
+// Four identities can occupy the slots for incomplete offers, and so delay the offers of others that exceed 48 KiB.
 func TestOffersAreLimited(t *testing.T) {
 	hub, client := restoredHub(t, Grants, 1)
 	batch := Records{Grants: client.records.grants.All()}

@@ -481,6 +481,7 @@ func (tn *testNode) standingToken(life time.Duration) (token pki.Token) {
 
 // A malicious member signs a record that gives a token an expiry long past. An eviction of that token must still
 // last until its real expiry.
+// The false expiry can only make g2g token list show incorrect details.
 func TestEvictionOfTokenLastsAsLongAsToken(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, founder := range []bool{false, true} {

@@ -29,6 +29,7 @@ func (s *interimStream) Recv() (*gossippb.QueryResponse, error) {
 }
 
 // A peer cannot have this node validate and copy its whole response again for every message.
+// After 16 interim messages, its further answers count only if the response ends.
 func TestInterimReportsAreLimited(t *testing.T) {
 	const parts = maxParts - 1
 	reports := 0

@@ -195,6 +195,7 @@ func newChannel(peersPerTier int) (*channel, balancer.Balancer) {
 // while a peer may still connect, and fail when none can. Peers outside the order have no connection, and every lease is
 // returned. All peers have the same address here, because a member that advertises another's must not replace it or
 // receive its calls.
+// Such a member only makes nodes waste connection attempts, until they mark it unreachable.
 func TestPolicyFollowsTheOrder(t *testing.T) {
 	for seed := range uint64(40) {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -186,6 +186,7 @@ func TestModeChangeKeepsViewBounded(t *testing.T) {
 
 // An attacker has thousands of members join and leave, to push out the tombstone of a long-lived peer and then replay an old
 // record of it. The tombstone survives, unless the attacker's members are long-lived too.
+// The attacker can still make the node forget departed peers that were present for less than ten minutes.
 func TestChurnDoesNotDisplaceLongLivedTombstone(t *testing.T) {
 	g := newNetwork()
 	honest := g.writer(1, pki.Server)
