@@ -25,7 +25,8 @@ type Options struct {
 	Found string
 
 	// Log receives the node's log output. If it is nil, the output is discarded, except that the node
-	// warns through [slog.Default] if it cannot join, is evicted or ignores an option.
+	// warns through [slog.Default] if it cannot join, is evicted or ignores an option. The handler runs on the node's
+	// event loop, so a program whose log can block should write it from another goroutine.
 	Log *slog.Logger
 
 	// Setup is called before the node starts serving. Use it to call [Node.RegisterService] for a

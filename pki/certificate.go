@@ -56,7 +56,9 @@ type CertificateClaims struct {
 func (c CertificateClaims) Fingerprint() string { return hex.EncodeToString(c.Hash[:]) }
 
 // certificatePayload returns what the identity key signs for a certificate: every value that the verifier
-// compares with the certificate's own fields.
+// compares with the certificate's own fields. libp2p signs only the key, so a thief of that key can keep issuing
+// certificates for it. Here, a stolen key expires with its certificate, and the thief cannot swap in another chain of
+// the same member.
 func certificatePayload(spki []byte, notBefore, notAfter time.Time, epoch uint64, chain []byte) []byte {
 	keyHash := sha256.Sum256(spki)
 	chainHash := sha256.Sum256(chain)

@@ -69,7 +69,9 @@ type Revocation struct {
 
 	// Confined is true if the entries of Kept exempt from this record only, except for the first
 	// Vouched. Those also override the records of the signer's descendants, as all entries do if
-	// Confined is false. Setting it lowers the limit on Kept by one.
+	// Confined is false. Setting it lowers the limit on Kept by one. If every entry overrode other records, a routine
+	// revocation of a token would pardon each eviction that its signer had not seen. If none did, the ancestors of a
+	// compromised node could not undo its evictions.
 	Confined bool
 	Vouched  int // 0 unless Confined is set
 }

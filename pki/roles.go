@@ -10,7 +10,8 @@ const (
 	// MaxRoles is the maximum number of roles in each list of a [Grant].
 	MaxRoles = 16
 
-	// AnyRole stands for every role in the list of those that a member may grant.
+	// AnyRole stands for every role in the list of those that a member may grant. It cannot be held. Without it, the
+	// founder key could never undo narrowing a root.
 	AnyRole = "*"
 )
 

@@ -31,7 +31,8 @@ const (
 
 // TokenID is the public identifier of a token: a truncated hash of the nominator's [Pin] and the
 // token's public key. Because the ID depends on the nominator, a member cannot overwrite another
-// member's nomination by publishing one for the same key.
+// member's nomination by publishing one for the same key. Finding another key with the same ID takes about 2^64
+// attempts.
 type TokenID [8]byte
 
 // TokenID returns the ID of the token that has public key k and was issued by nominator.

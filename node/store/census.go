@@ -389,7 +389,8 @@ func (t *sampleTx) describe(origins, described map[pki.ID]bool) (items [][]byte)
 // delivers the node's latest deletion.
 //
 // It then goes on to leave two copies of each sample. The members would restore the second one too, but not before a crash
-// in the next seconds. It skips that in a network without space for three copies, where every stop would have to move samples.
+// in the next seconds. It skips that in a network without space for three copies, where every stop would have to move
+// samples. A handover must be a push, because the node's ports are already closed.
 func (s *Samples) HandOver(ctx context.Context, now time.Time, sender Sender, members Targets) (Census, error) {
 	d := departure{census: s.newCensus(now, sender, members)}
 	d.leaving = true

@@ -6,6 +6,9 @@
 // Writes are durable: when a function returns without an error, any state that must survive a crash
 // is on disk. Each file is updated atomically, so a process that is killed during a write leaves
 // either the old or the new contents.
+//
+// Samples have their own database. Damage to one database then does not affect the other, a backup
+// can omit the samples, and a long load does not block changes of state.
 package store
 
 import (

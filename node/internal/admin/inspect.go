@@ -15,7 +15,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Inspect names a member, and then passes on its replies without reading them.
+// Inspect names a member, and then passes on its replies without reading them. It is a method of its own, because a
+// node that ignored a target in the metadata of an ordinary call would describe itself. A query would not do either:
+// restricted handlers refuse when the disk is full or the clock is wrong, and the members that relay an answer can read
+// it.
 func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
 	if pb.GetPeer() == "" {
 		return invalidf("inspect: a peer is required")

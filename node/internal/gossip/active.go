@@ -185,7 +185,8 @@ func (m *Machine) linkClaimed(now time.Time, from pki.ID) (refused bool) {
 	return refused
 }
 
-// linkConfirmed records from an exchange response whether the link is mutual.
+// linkConfirmed records from an exchange response whether the link is mutual. Over a one-sided link, one node would
+// send updates only when asked, and failures would take longer to detect.
 func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse) {
 	m.peerState(id).mutual = !resp.Passive
 	switch {

@@ -150,7 +150,9 @@ type stagedBatch struct {
 
 // staging holds every access record that a peer has sent and this node has not applied yet. Part of
 // what a signer has signed can grant access that the whole would not. Records are enforced,
-// forwarded and saved only once settleRevocations or their table's take function has them.
+// forwarded and saved only once settleRevocations or their table's take function has them. No record says which others
+// belong with it, so the node recognizes an incomplete retirement by its effects. Staging only delays a retirement,
+// because no peer must be able to block an eviction.
 type staging struct {
 	batches []*stagedBatch // oldest first
 }

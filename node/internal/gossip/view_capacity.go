@@ -96,7 +96,9 @@ func (m *Machine) readmit(now time.Time, c *view.MemberRecord) view.Verdict {
 //
 // A server that starts in a large network takes a random walk along the links between active peers. At each step, it
 // and the member that it calls add each other to their samples. The newcomer does the work, so its cost does not
-// depend on the size of the network, a new region is known everywhere at once, and a settled network changes little.
+// depend on the size of the network, a new region is known everywhere at once, and a settled network changes little. If
+// every node polled for well-ranked members instead, views would keep changing, and would still be slow to find a new
+// region.
 
 const (
 	// A walk starts over after walkLength steps, so that a member which refers only to its accomplices gains few.

@@ -31,7 +31,8 @@ const (
 
 // A WindowReader sits between gRPC's message parser and one HTTP/2 stream, and resizes that stream's window.
 // Only [WindowReader.Unread] may be called concurrently with RecvMsg. The exported methods accept a nil WindowReader,
-// and one that is not attached to a stream.
+// and one that is not attached to a stream. A fixed window would be either too small for a distant transfer or too
+// large for hundreds of slow readers.
 type WindowReader struct {
 	path     *path
 	ctx      context.Context //nolint:containedctx // of the stream, whose end releases the reservations

@@ -224,7 +224,8 @@ func (d *Detector) checkAges(now, published time.Time) {
 }
 
 // pastLimit probes a peer that exceeds the threshold, since gossip may just be slow. The peer is
-// marked late at once only if it is unreachable or the basic rule applies.
+// marked late at once only if it is unreachable or the basic rule applies. Without the probe, dozens of healthy peers
+// would leave the query order just after a partition heals.
 func (d *Detector) pastLimit(now time.Time, e *view.Entry) {
 	if d.suspicion(e.ID) == nil {
 		d.probe(now, d.suspect(now, e))

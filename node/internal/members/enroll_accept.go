@@ -185,7 +185,9 @@ func (e *Enroller) Peers(ctx context.Context, joiner pki.ID) (out []*view.Member
 }
 
 // DialBack connects to a new server-mode member, verifies its identity and exchanges the first data.
-// A client-mode member has no port, and connects by itself.
+// A client-mode member has no port, and connects by itself. Connecting back detects a wrong advertised address at once,
+// and keeps this node from gossiping a third party's address. A failure is only a warning, because a node behind NAT
+// can take part through relays.
 func (e *Enroller) DialBack(ctx context.Context, record *view.MemberRecord, observed string) error {
 	if record.Mode == pki.Client {
 		return nil

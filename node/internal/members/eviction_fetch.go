@@ -45,7 +45,8 @@ func (e *Evictor) fetchRemovals(ctx context.Context, req RevocationRequest, foun
 }
 
 // heardAllSigners reports whether this node has fetched, from their own signers, all the removals that a retirement can
-// override. If so, the unheard servers can hold no others.
+// override. If so, the unheard servers can hold no others. The target is not the only such signer, because the grants
+// that a retirement signs take precedence over those of any lower signer.
 func (e *Evictor) heardAllSigners(ctx context.Context, req RevocationRequest, found lookup.Admissions, unheard []server) (bool, error) {
 	if req.Founder { // the key can have signed removals on any server
 		return false, nil

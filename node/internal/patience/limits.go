@@ -9,7 +9,8 @@ import "time"
 
 const (
 	// Limit is how long a peer may be silent if its callers have no alternative. Providers close a silent
-	// connection then. TCP's backoff can double an outage, so this covers one of 30 s.
+	// connection then. TCP's backoff can double an outage, so this covers one of 30 s. It stays short because the node
+	// answers a backend's keepalives, so a vanished client keeps its locks.
 	Limit = 70 * time.Second
 
 	// ResumeLimit replaces Limit once the two nodes have heard from each other again. It allows for the time that

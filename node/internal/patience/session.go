@@ -22,7 +22,8 @@ const (
 	// A socket that was closed from afar may mean that the peer's process is gone. The better the evidence, the shorter
 	// the wait. Only the peer's own host sends a FIN on a direct path. A killed process with unread data sends a reset,
 	// but so do firewalls, and a proxy passes on any break as a FIN. In those cases, a running peer may have seen nothing.
-	// It finds out with its next ping, on the carrier or on its link to the relay, and then connects.
+	// It finds out with its next ping, on the carrier or on its link to the relay, and then connects. A relay passes a
+	// reset on as a reset, so that a FIN remains a sign of an exit.
 	afterDirectFIN  = 3 * time.Second
 	afterSignOfExit = 10 * time.Second
 	afterLoneBreak  = longSilence + 4*time.Second

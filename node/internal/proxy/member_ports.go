@@ -16,7 +16,8 @@ import (
 )
 
 // memberPorts holds the listeners of a forward on members:PORT, one at the address of each holder. It also listens at
-// [sockets.CheckAddress], which leads nowhere, but keeps a server from binding the wildcard address while there is no holder.
+// [sockets.CheckAddress], which leads nowhere, but keeps a server from binding the wildcard address while there is no
+// holder. A single wildcard listener would take the port from the server, and a transparent one would need privilege.
 type memberPorts struct {
 	key       string
 	port      uint16

@@ -29,7 +29,9 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 //
 // Further tuning of this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
 // net/http 0.36. Profile-guided optimization makes no difference, and all stats handlers together cost at most 7%. With
-// one call at a time, a third of the CPU time goes to waking threads as gRPC's goroutines hand the call on.
+// one call at a time, a third of the CPU time goes to waking threads as gRPC's goroutines hand the call on. The time is
+// spread over many small steps, most of them in gRPC and the Go runtime. A tunnel, in contrast, spends most of its time
+// in the kernel and Go's scheduler.
 type passthrough struct {
 	source    source
 	method    string

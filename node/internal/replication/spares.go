@@ -16,7 +16,9 @@ const safeSearchTime = 10 * time.Second
 const inventoryTime = 500 * time.Millisecond
 
 // findSparesForLoad asks the members which of the replicas they hold too, until a load can drop n of them. The load
-// reports it if there are too few, whatever the cause.
+// reports it if there are too few, whatever the cause. The receiver of a handover asks in the same way, because a stop
+// voids all confirmations just when it needs space. Accepting samples beyond the capacity would be simpler, but would
+// break the operator's limit.
 func (r *Replicator) findSparesForLoad(ctx context.Context, n int) {
 	samples := r.Dir.Samples()
 	samples.ForgetWitnesses() // a single witness may have to do, so it must be fresh

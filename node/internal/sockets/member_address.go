@@ -113,7 +113,9 @@ type Assignment struct {
 	Holders []Holder
 }
 
-// Contested reports whether several holders have the address, which must then lead to none of them.
+// Contested reports whether several holders have the address, which must then lead to none of them. A member can choose
+// a key that gives it another's address. Preferring the older holder would trust a date that the member of a standing
+// token writes itself.
 func (a Assignment) Contested() bool { return len(a.Holders) > 1 }
 
 // AssignAddresses groups holders by address. It omits the addresses that only clients have. Those of running holders come first and

@@ -33,7 +33,8 @@ const (
 
 // tlsConfig returns the base configuration of every connection: TLS 1.3 without session tickets.
 // The standard verification would reject every certificate, because no CA signs them. Callers must
-// set VerifyConnection instead, which runs on every kind of handshake.
+// set VerifyConnection instead, which runs on every kind of handshake. Only a full handshake verifies certificates, so
+// a resumed session would rely on an outdated check. Connections have a maximum age for the same reason.
 func tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,

@@ -6,7 +6,8 @@
 // server's TLS handshake rejects only certificates that are malformed, expired, tampered with or
 // incorrectly signed. A caller that is not a member, is in the wrong mode or has a revoked
 // certificate completes the handshake and receives the reason on its first call. Its connection is
-// closed shortly afterward.
+// closed shortly afterward. A rejection during the handshake would reach it as a broken pipe, with
+// no explanation.
 //
 // The gossip port and the registration port each have their own gRPC server, even if they are the same
 // port. They share one [Registry], which tracks open connections, and one [Gate], which limits inbound

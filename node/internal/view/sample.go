@@ -4,7 +4,8 @@ import "github.com/g2g-net/g2g/pki"
 
 // A new member copies its neighbors' views, and existing peers keep their slots, so full views would all hold the
 // oldest members. That overlap is useful, because it lets gossip carry their heartbeats. The sample adds what is
-// missing: a few slots for members that were met at random, whatever their age.
+// missing: a few slots for members that were met at random, whatever their age. A wholly random view would need a
+// probe, and so a handshake, for every entry.
 
 // MaxSampled is the number of slots that a full view gives to its sample, not counting active peers.
 const MaxSampled = 48
