@@ -1,5 +1,8 @@
 // Package e2e tests g2g as real processes: scripts, terminals, programs in other languages and
 // network namespaces. Only the shortest tests are in the quick tier.
+//
+// A test that mostly waits calls parallel(t), and at least four run at once. A test that generates load or depends on
+// timing runs alone.
 package e2e
 
 import (

@@ -16,7 +16,7 @@ func requirementNumbers() (numbers []string) {
 	for _, group := range []struct {
 		letter string
 		last   int
-	}{{"C", 5}, {"M", 21}, {"B", 14}} {
+	}{{"C", 5}, {"M", 21}, {"B", 15}} {
 		for i := range group.last {
 			numbers = append(numbers, fmt.Sprint(group.letter, i+1))
 		}

@@ -37,6 +37,17 @@ const (
 	ProtocolHTTPProxy = "http-proxy" // in a forward: tunnel each request to the TCP service that its host names
 )
 
+// To add a protocol:
+//
+//  1. Add a constant above, and its checks in rule_check.go.
+//  2. Advertise it in the member record (node/internal/services/offers.go), and recognize it in upstream.OfferProtocol.
+//     Every bit of view.OfferFlags is taken, so it needs an unused combination or a new field. A node that does not know
+//     the protocol must not mistake the offer for another.
+//  3. In package proxy, add the caller's end to Forwards.serve, and the provider's to Routes.Handle.
+//  4. Name it in cmd/internal/routes/rule_options.go. Review each use of Rule.TCP and ProtocolTCP in cmd, where any other
+//     protocol counts as gRPC.
+//  5. Describe it in docs/internals/protocol.md.
+
 // BalanceConnection is the value of [Rule.Balance] that selects connection mode.
 const BalanceConnection = "connection"
 

@@ -40,7 +40,9 @@ until every node lists all others as alive, and then the average usage per node:
             (an estimate, unless you run the command as root)
 
 The remaining rows break down traffic, wake-ups, RPCs and startup cost, using the nodes' internal
-counters. The nodes get no requests during the measurement.
+counters. "messages" is the payload of calls, "framing" the overhead of gRPC, HTTP/2 and TLS plus
+streamed heartbeats, and "link" the packet headers and acknowledgments. "threads" counts the
+wake-ups that the Go runtime and gRPC cause. The nodes get no requests during the measurement.
 
 Traffic is read from the loopback interface, so it includes that of other programs. To exclude it,
 run the benchmark in its own network namespace, as in the last example.

@@ -316,7 +316,15 @@ func hasNamesakes(peers []api.PeerView) bool {
 	return len(slices.Compact(names)) < len(peers)
 }
 
-// PeerListing is the output of g2g peers.
+// PeerListing is the output of g2g peers. To add a column:
+//
+//  1. Add the value to gossip.Peer, and set it in Machine.peer (node/internal/gossip/snapshot.go).
+//  2. Add a field to Peer in proto/adminpb/admin.proto. Fill it in peerOf (node/internal/admin/snapshot.go), and for
+//     --all in describe (node/internal/admin/lookup.go).
+//  3. Add it to api.PeerView and api.PeerOf. A string also needs an entry in stringRules
+//     (cmd/internal/api/member_reply.go), or --on drops it.
+//  4. Add the column here and to the help, and its order to comparers. If the value changes all the time, clear it in
+//     withoutMeasurements.
 var PeerListing = cli.Listing[api.PeerView]{
 	Name: func(p api.PeerView) string { return p.Name },
 	Columns: []cli.Column[api.PeerView]{

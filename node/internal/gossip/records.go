@@ -103,7 +103,20 @@ func (sr *signedRecords) export(s *Saved) {
 // A RecordKind identifies a table of signed records that members keep in sync.
 type RecordKind int
 
-// The kinds of records, in the order in which a message's records are applied.
+// The kinds of records, in the order in which a message's records are applied. To add one:
+//
+//  1. In proto/gossippb/gossip.proto, add the pull RPC, the hash fields and a push field. Add a flag to view.Features, by
+//     which peers can tell that a node has the RPC.
+//  2. Define the record's format and signature in package pki, and write its table in package records.
+//  3. In a new records_*.go file, return a recordTable. Its take function sets effects.Save.Changed and calls
+//     spreadRecords. Pass the node's own records to effects.signed.add, so that they wait for the disk.
+//  4. In this file, add the constant, the entry, and the fields of Records and Tables. Extend counts, without,
+//     Tables.Update and newSignedRecords. A kind that can take access away also belongs in accessKinds and in
+//     records_offers.go, and in RemovalKinds if it holds removals.
+//  5. Add the conversion and validation to node/internal/wire/records.go, and the rule for the RPC to
+//     node/internal/transport/authorize.go.
+//  6. Add an entry to tableFiles in node/store/tables.go. That also covers backup and restore.
+//  7. Add the kind to records_test.go and node/internal/wire/message_test.go. Their tests fail until you do.
 const (
 	Nominations     RecordKind = iota // public records of tokens
 	Revocations                       // revocation records: evictions and standing tokens
