@@ -53,6 +53,7 @@ type Options struct {
 
 	// GRPCServer is like Services, for older generated code that needs a *grpc.Server. Everything that
 	// applies to Services applies to it too. The server only collects services and cannot be started.
+	// GRPCServer is called once, before Services.
 	GRPCServer func(*grpc.Server)
 
 	// Allow names the members that may call the services that Services or Setup registers. Others get
@@ -119,7 +120,8 @@ type Options struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
-	// are passed to Dial unresolved. If both are nil, the system resolver is used.
+	// are passed to Dial unresolved. If both are nil, the system resolver is used. On an IPv6-only
+	// network, the node also asks it for ipv4only.arpa, to find the NAT64 gateway (RFC 7050).
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 

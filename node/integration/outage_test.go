@@ -279,6 +279,7 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 
 // A caller that is evicted or loses a role ends its own sessions with a silent provider. That provider cannot know of the
 // removal, and would otherwise serve the sessions on its return.
+// A compromised caller can keep them until the provider returns and learns of the removal.
 func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)

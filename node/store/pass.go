@@ -10,7 +10,8 @@ import (
 // lockPoll is how often Pass checks on a change that holds the lock.
 const lockPoll = 10 * time.Millisecond
 
-// maxSyncTime is how long one write may keep the samples locked before the node counts as hung.
+// maxSyncTime is how long one write may keep the samples locked before the node counts as hung. The node cannot serve
+// its samples in that time.
 const maxSyncTime = time.Minute
 
 // passResult is the result of the last Pass.

@@ -63,7 +63,8 @@ type Class struct {
 // Classes lists every kind of finding, in the order in which findings are reported.
 //
 // A node is unready only if the problem is its own and it cannot serve calls. A node that has lost
-// its peers stays ready, because the problem may be theirs.
+// its peers stays ready, because the problem may be theirs. Otherwise, one failure could take every
+// healthy node out of service.
 var Classes = []Class{
 	{Stopping, Warning, true, "the node is shutting down"},
 	{Unjoined, Warning, true, "the node is not a member of a network yet"},

@@ -43,7 +43,8 @@ type Member struct {
 }
 
 // ParseEntry reads an entry of the form ID or ID@TIME. The second form allows the ID again after an
-// eviction: it disregards the evictions up to that time.
+// eviction: it disregards the evictions up to that time. That decision is part of the entry, not state of the node, so
+// it is visible, applies to one rule, and ends with the next eviction.
 func ParseEntry(entry string) (m Member, err error) {
 	id, at, hasTime := strings.Cut(entry, "@")
 	if m.ID, err = pki.ParseID(id); err != nil || !hasTime {

@@ -13,7 +13,8 @@ const (
 	// gRPC uses the same delay between the addresses of one target.
 	HeadStart = 250 * time.Millisecond
 
-	// MinWidth providers of a group share the calls, and up to MaxWidth under load.
+	// MinWidth providers of a group share the calls, and up to MaxWidth under load. They are the first in the order
+	// given to [Policy.Set], so a rebuilt query order draws them again.
 	MinWidth = 4
 	MaxWidth = 64
 

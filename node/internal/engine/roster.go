@@ -31,7 +31,8 @@ func checkMember(m fanout.Member) error {
 // Every node lists each of its neighbors as missed until it learns that the neighbor was reached,
 // and passes its list up with its answers. If no entry is still marked missed at the originating
 // node, the reached nodes have no link to any other node, so the query is complete. This holds even
-// if a relay fails after it has forwarded the query.
+// if a relay fails after it has forwarded the query. In a small network, the same rule detects that the
+// originator's view is stale.
 type roster struct {
 	members map[pki.ID]fanout.Member
 	opaque  bool // part of the network was sampled, so members may be absent from the list

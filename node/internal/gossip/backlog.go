@@ -13,7 +13,7 @@ import (
 // a fixed pace, its load would grow with the network and it would never catch up.
 //
 // Refused and unanswered dials are not spaced. They cost the peer nothing, and the end of a partition must show at
-// once.
+// once. Service calls and queries do not wait either.
 
 const (
 	backlogSpacing = 250 * time.Millisecond // between such dials, for all members together

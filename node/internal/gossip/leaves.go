@@ -17,6 +17,9 @@ import (
 // fall back to member records for a while.
 //
 // The limit on notices is not per sender, because a peer that passes on invented notices looks like their inventor.
+//
+// A member's return does not reach every node, as its leave does. In a large network, other views can therefore keep
+// listing a restarted member as left.
 
 const (
 	// The rate at which a node accepts new notices that it cannot verify. It suffices for 100,000 members that live an hour.

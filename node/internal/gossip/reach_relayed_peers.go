@@ -24,6 +24,7 @@ const maxPinnedEdges = MaxPinned / 4
 
 // relayed reports whether a peer has relays, had them recently, or has lost them without becoming
 // reachable. A refused or closed connection then says nothing about the peer, because the relay may have failed.
+// Otherwise, killing a relay would get all of its edges declared dead.
 func (rc *reachability) relayed(now time.Time, id pki.ID) bool {
 	e := rc.view.Get(id)
 	if e == nil {

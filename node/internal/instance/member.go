@@ -171,6 +171,9 @@ func (n *Instance) serve(m *core.Member, listeners core.Listeners) {
 
 	handler := gossipHandler{n.Loop, n.Self, n.Dialer, n.Enroller, n.Services}
 	gate := transport.NewGate(transport.GateConfig{Known: n.Self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
+
+	// A certificate has at least a third of its lifetime left at rotation, so a MaxConnectionAge of a sixth replaces every
+	// connection before its certificate expires.
 	registerConfig := transport.ServerConfig{
 		Source: n.Self, Registry: m.Registry, Log: n.Log, MaxConnectionAge: cfg.Leaf.Life / 6,
 		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.Self.OldRelease,

@@ -54,7 +54,8 @@ func hostsOf(links []link) (hosts []netip.Addr, external bool) {
 	return reachable[:min(len(reachable), view.MaxAddresses)], external
 }
 
-// systemLinks returns this host's interfaces.
+// systemLinks returns this host's interfaces. On Linux, that takes a netlink socket, which is why the systemd unit
+// allows AF_NETLINK.
 func systemLinks() (links []link) {
 	interfaces, _ := net.Interfaces() // on failure, the node advertises loopback
 	for _, i := range interfaces {

@@ -210,7 +210,8 @@ func (s *Services) review(w *watch, order *core.QueryOrder) {
 	}
 }
 
-// providersIn returns the servers in order that pass the filter, and whether there can be no others.
+// providersIn returns the servers in order that pass the filter, and whether there can be no others. In a network
+// larger than the view there always can, because no affordable search proves that none is missing.
 func (s *Services) providersIn(f upstream.Filter, order *core.QueryOrder) (providers []core.Server, complete bool) {
 	servers, complete := order.Servers()
 	return lists.Filter(servers, func(server core.Server) bool {

@@ -100,7 +100,8 @@ func (p *Pool) programDialOptions() []grpc.DialOption {
 	return options
 }
 
-// programIdle is how long an application's connection may be idle before it is closed.
+// programIdle is how long an application's connection may be idle before it is closed. gRPC then discards its balancer,
+// and with it the response times and failure rates of the providers.
 const programIdle = time.Minute
 
 // dialLeased opens the raw connection for a leased slot. The address attributes in ctx identify the peer.

@@ -21,7 +21,8 @@ type Waiting struct {
 	Until   time.Time      // when its calls fail
 }
 
-// Waiting returns the connections whose calls are waiting, the longest wait first.
+// Waiting returns the connections whose calls are waiting, the longest wait first. A provider sends no probes, so it
+// lists a silent connection only after 30 s.
 func (r *Registry) Waiting() (list []Waiting) {
 	for _, s := range r.resumables(pki.ID{}) {
 		w := s.status()

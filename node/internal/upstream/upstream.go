@@ -263,6 +263,7 @@ const (
 func (u *Upstream) selection(use Use) Selection {
 	s := Selection{Target: u.target(), Filter: u.filter, Searches: u.filter.Searches(), Use: use, WithSelf: IncludesSelf(u.Rule)}
 	if len(u.filter.Allow.Roles()) > 0 {
+		// The filter checks the chain in the member record. A grant names a chain, so the one in the handshake must pass too.
 		s.Handshake = func(m allow.Member) error {
 			if u.replaced.Load() { // the new list decides about the remaining calls
 				return nil

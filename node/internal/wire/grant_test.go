@@ -56,6 +56,7 @@ func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 // CallerGrants returns the grants that a caller presents, unless the receiver already stores them. It rejects a modified
 // grant, too many grants and a signer outside the caller's chain. A caller could withhold the grant that removed its
 // role, so a node accepts these only once it has synchronized, and never in place of a newer one.
+// A node that the removal has not reached still accepts the old grant, even if it never held that grant.
 func TestCallerGrants(t *testing.T) {
 	nw := newNetwork()
 	grant := nw.grants()[:1] // the server gives the client the role web
