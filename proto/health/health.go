@@ -125,6 +125,7 @@ type Local struct {
 type UnlistedRule struct {
 	Name    string
 	Command string // gives it a list
+	Caveat  string // what else such a list changes, if anything
 }
 
 // Of returns the findings that the node reported in s. If s is from a recording that has no
@@ -306,8 +307,12 @@ func (d *diagnosis) unlisted() {
 	if len(rules) > 1 {
 		detail += fmt.Sprintf(" and %d more", len(rules)-1)
 	}
-	d.add(NoAllowList, detail, "run "+rules[0].Command+", with '*' instead of the role for every member; "+
-		"if the rule comes from an environment variable, add the option allow=role:ROLE there")
+	advice := "run " + rules[0].Command + ", with '*' instead of the role for every member; " +
+		"if the rule comes from an environment variable, add the option allow=role:ROLE there"
+	if rules[0].Caveat != "" {
+		advice += "; " + rules[0].Caveat
+	}
+	d.add(NoAllowList, detail, advice)
 }
 
 // oldPeers reports the members that the node refuses because of their release.

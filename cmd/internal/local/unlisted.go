@@ -53,6 +53,9 @@ func missingLists(c config.Config, originOf func(key string) string, atDir strin
 				remedy += " with this release"
 			}
 		}
+		if u.Caveat != "" {
+			remedy += "; " + u.Caveat
+		}
 		missing = append(missing, MissingList{u.Rule + " has no allow list, which this release requires", remedy})
 	}
 	return missing

@@ -31,7 +31,7 @@ func snapshotOf(p core.Snapshot, balancers ...*adminpb.Balancer) *adminpb.Snapsh
 		IsolationAdvice: p.IsolationAdvice,
 	}
 	for _, u := range p.Unlisted {
-		local.Unlisted = append(local.Unlisted, health.UnlistedRule{Name: u.Rule, Command: u.Command})
+		local.Unlisted = append(local.Unlisted, health.UnlistedRule{Name: u.Rule, Command: u.Command, Caveat: u.Caveat})
 	}
 	if err := grpcx.CheckVersion(); err != nil {
 		local.GRPCError = err.Error()

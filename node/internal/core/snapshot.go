@@ -107,4 +107,5 @@ type Unlisted struct {
 	Setting string // the key of the rule's tables in g2g.toml
 	Rule    string // names the rule, as in "the route for pkg.Search"
 	Command string // gives the rule a list
+	Caveat  string // what else such a list changes, if anything
 }

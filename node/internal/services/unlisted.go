@@ -60,9 +60,20 @@ func rulesOf(c *config.Config) (rules []rule) {
 			command += fmt.Sprintf(" --number %d", countHandlers(c.On[:i+1], events))
 		}
 		u := core.Unlisted{Setting: "on", Rule: "the handler for " + events + " (" + h.Run[0] + ")", Command: command}
+		if servesAndObserves(h) {
+			u.Caveat = "with a role, the handler misses the events of all other members, so first give those events a handler of their own"
+		}
 		rules = append(rules, rule{u, h.AllowList().IsSet()})
 	}
 	return rules
+}
+
+// servesAndObserves reports whether h runs both on request and for events about members. One list selects the members of both.
+func servesAndObserves(h config.Handler) bool {
+	// Only a handler that runs on request needs a list.
+	serves := func(event string) bool { return !config.Handler{Event: []string{event}}.AllowList().IsSet() }
+	observes := func(event string) bool { return event == "*" || !serves(event) }
+	return slices.ContainsFunc(h.Event, serves) && slices.ContainsFunc(h.Event, observes)
 }
 
 func allowCommand(kind, subject string) string {
