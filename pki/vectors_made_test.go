@@ -12,8 +12,6 @@ import (
 	"time"
 )
 
-func sortedKeys(f fields) []string { return slices.Sorted(maps.Keys(f)) }
-
 // with returns a copy of f with one field changed.
 func (f fields) with(name, value string) fields {
 	out := maps.Clone(f)

@@ -88,8 +88,13 @@ func (v *verdictTally) String() string {
 }
 
 // TestVerdicts measures detection times, false verdicts and traffic, for comparing two versions of the failure
-// detector. With -v it prints one line per fault and network. VERDICTS_SEEDS sets the number of seeds.
-// See docs/internals/simulator.md.
+// detector. VERDICTS_SEEDS sets the number of seeds. With -v it prints one line per fault and network:
+//
+//   - detected counts the runs in which 99% of the observers declared the affected nodes dead.
+//   - median and p99 are the times until half or 99% of the observers did so, averaged over those runs, and worst is the
+//     largest p99.
+//   - false_dead and false_late count the verdicts on healthy nodes in all runs.
+//   - messages and bytes are the traffic per node and second after the fault. The fault none gives that without one.
 func TestVerdicts(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -81,6 +81,25 @@ const (
 //
 // Admin is the service that the g2g commands use. Any process that can open the socket has full
 // control of the node.
+//
+// Its methods return these status codes:
+//
+//   - InvalidArgument: the request is invalid.
+//   - FailedPrecondition: the operation requires membership, or a member was asked to create or join a network.
+//   - NotFound: the token, peer or tag does not exist. For an unknown peer, Ping returns Unavailable and
+//     ShowSignature returns InvalidArgument instead.
+//   - PermissionDenied: an acceptor or nominator refused the request, the target peer is not a descendant
+//     of this node, or a query failed because this node was evicted.
+//   - Unavailable: no remote node could be reached.
+//   - ResourceExhausted: the node is busy, another data load is in progress, or the broadcast limit has
+//     been reached.
+//   - Aborted: a restart has cut the call.
+//   - Unknown: any other failure.
+//
+// If Ping fails because one of the two nodes does not accept the other as a member, the status includes an
+// ErrorInfo, as in "Refusals on every port" of docs/internals/protocol.md. If only one round trip fails, its
+// PingResponse sets not_member instead. Any status can also include reasons in the domain g2g.admin: proxy,
+// no_ipv4, nat64, token_rejected, old_release or stopped.
 type AdminClient interface {
 	// Show returns a snapshot of the node and its peers.
 	Show(ctx context.Context, in *ShowRequest, opts ...grpc.CallOption) (*Snapshot, error)
@@ -865,6 +884,25 @@ func (c *adminClient) AwaitRestart(ctx context.Context, in *AwaitRestartRequest,
 //
 // Admin is the service that the g2g commands use. Any process that can open the socket has full
 // control of the node.
+//
+// Its methods return these status codes:
+//
+//   - InvalidArgument: the request is invalid.
+//   - FailedPrecondition: the operation requires membership, or a member was asked to create or join a network.
+//   - NotFound: the token, peer or tag does not exist. For an unknown peer, Ping returns Unavailable and
+//     ShowSignature returns InvalidArgument instead.
+//   - PermissionDenied: an acceptor or nominator refused the request, the target peer is not a descendant
+//     of this node, or a query failed because this node was evicted.
+//   - Unavailable: no remote node could be reached.
+//   - ResourceExhausted: the node is busy, another data load is in progress, or the broadcast limit has
+//     been reached.
+//   - Aborted: a restart has cut the call.
+//   - Unknown: any other failure.
+//
+// If Ping fails because one of the two nodes does not accept the other as a member, the status includes an
+// ErrorInfo, as in "Refusals on every port" of docs/internals/protocol.md. If only one round trip fails, its
+// PingResponse sets not_member instead. Any status can also include reasons in the domain g2g.admin: proxy,
+// no_ipv4, nat64, token_rejected, old_release or stopped.
 type AdminServer interface {
 	// Show returns a snapshot of the node and its peers.
 	Show(context.Context, *ShowRequest) (*Snapshot, error)

@@ -4,8 +4,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -205,13 +208,19 @@ func TestAuthorizationTableMatchesDocs(t *testing.T) {
 	}
 }
 
-// documented renders the authorization table as Markdown.
+// documented renders the authorization table as Markdown, with one row for the methods that have the same callers.
 func documented() string {
 	yes := map[bool]string{true: "yes", false: "no"}
+	methods := map[string][]string{}
+	for _, r := range Table() {
+		callers := fmt.Sprintf("%s | %s | %s", yes[r.Anonymous], yes[r.Client], yes[r.Server])
+		methods[callers] = append(methods[callers], "`"+path.Base(r.Method)+"`")
+	}
+
 	var b strings.Builder
 	b.WriteString("| Method | Non-member | Client mode | Server mode |\n| --- | --- | --- | --- |\n")
-	for _, r := range Table() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Method, yes[r.Anonymous], yes[r.Client], yes[r.Server])
+	for _, callers := range slices.Sorted(maps.Keys(methods)) {
+		fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(methods[callers], ", "), callers)
 	}
 	b.WriteString("| Any method outside the `g2g` and `g2g.*` packages | no | yes | yes |\n")
 	return b.String()
