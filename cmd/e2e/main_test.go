@@ -3,6 +3,20 @@
 //
 // A test that mostly waits calls parallel(t), and at least four run at once. A test that generates load or depends on
 // timing runs alone.
+//
+// These commands run processes through certificate rotation, partitions, outages, NAT and load balancers:
+//
+//	ROTATE_SECONDS=60 go test ./cmd/e2e -v -run TestRotationLosesNoCallBetweenProcesses
+//	CUT_NODES=16 CUT_ROUNDS=10 CUT_SECONDS=60 go test ./cmd/e2e -v -timeout 1h -run TestCutProcesses
+//	OUTAGE_SECONDS=30 go test ./cmd/e2e -v -run TestSessionsSurviveOutage
+//	go test ./cmd/e2e -v -run 'TestHAProxy|TestAddressTranslation|TestTwoAddresses|TestAllOthersMovedProcesses'
+//	TESTENV_TIER=soak go test ./cmd/e2e -v -run TestRelay
+//
+// To compare a change with another build, set BASELINE_BINARY to its absolute path. The benchmarks that name this
+// variable then run both in turns, for example:
+//
+//	BASELINE_BINARY=/path/to/g2g go test ./cmd/e2e -run '^$' -bench 'BaselineCPU|CommandStart|DataLoad/jsonl' -benchtime 3x
+//	BASELINE_BINARY=/path/to/g2g go test ./cmd/e2e -run '^$' -bench MixedDetection -benchtime 1x -timeout 30m
 package e2e
 
 import (

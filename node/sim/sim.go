@@ -6,6 +6,15 @@
 // the network. It does not encode or sign messages and starts no goroutines. A given plan and seed
 // always produce an identical report.
 //
+// Throughout a run, the simulator checks that:
+//
+//   - A node's saved counters never decrease, and a node never announces a sequence number before saving it.
+//   - No message exceeds its size limits.
+//   - No broadcast is delivered to the same node twice.
+//   - Recorded heartbeat ages are accurate. This is checked every simulated second on up to 100 nodes.
+//
+// At the end, it checks that the healthy nodes have received every broadcast from the last ten minutes.
+//
 // Use [Parse] to convert a scenario into plans, and [Run] to simulate each plan. The package owns
 // the scenario language, the network model and the invariant checks. It must not read a real clock,
 // do I/O or make protocol decisions, which belong to package gossip.
