@@ -113,8 +113,8 @@ func checkWaysAreComplete(t *testing.T, ways []way) {
 }
 
 // valueOf returns a function that returns v, or ends the test if err is not nil.
-func valueOf[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
+func valueOf[T any](v T, err error) func(testing.TB) T {
+	return func(t testing.TB) T {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)

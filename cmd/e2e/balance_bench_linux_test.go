@@ -23,6 +23,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/nodetest/testenv"
 )
 
@@ -71,10 +73,10 @@ var errInjected = status.Error(codes.Internal, "injected failure")
 // BenchmarkBalance compares a forward with HAProxy's leastconn over the same backends. Run it with
 // -benchtime 1x.
 //
-// A caller and 17 providers run as processes, and the delay of the far ones is added above TCP. Each scene runs through
-// a new forward, and then through a new HAProxy. It counts the calls that end in the ten seconds after a warm-up of
-// four seconds; "pool" has no warm-up. Any error other than the injected one fails the benchmark, which takes about
-// three minutes.
+// A caller and 12 near providers run as processes. Five far ones are embedded, and their delay is added above TCP. Each
+// scene runs through a new forward, and then through a new HAProxy. It counts the calls that end in the ten seconds after
+// a warm-up of four seconds; "pool" has no warm-up. Any error other than the injected one fails the benchmark, which
+// takes about three minutes.
 //
 // Each backend has two workers, so the best possible result is 96 calls per second in "equal", and 100 in "saturated".
 // In "pool", the busiest replica gets at least 8.3%.
@@ -117,10 +119,11 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 		s.join(f.caller)
 		const route = "[[route]]\nservice = %q\nprotocol = %q\nbackend = %q\nallow = ['*']\n"
 		s.configure(fmt.Sprintf(route+route, loadService, "grpc", grpcBackend, poolService, "tcp", tcpBackend))
-		s.start()
-		if toNode != nil {
+		if toNode == nil {
+			s.start()
+		} else {
 			toBackend := listenLoopback(b)
-			go relayDelayed(toNode, s.ready["gossip"], farRTT/2)
+			go relayDelayed(toNode, startFarNode(b, s.dir), farRTT/2)
 			go relayDelayed(toBackend, grpcBackend, farRTT/2)
 			grpcBackend = toBackend.Addr().String()
 		}
@@ -137,6 +140,20 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 	}
 	f.caller.run("forward", "remove", loadService)
 	return f
+}
+
+// startFarNode runs the node of a data directory in this process, and returns its gossip address. The node's own connections
+// are delayed too, because the caller also measures the RTT on those.
+func startFarNode(b *testing.B, dir string) string {
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		link := listenLoopback(b)
+		go relayDelayed(link, address, farRTT/2)
+		return new(net.Dialer).DialContext(ctx, "tcp", link.Addr().String())
+	}
+	settings := valueOf(config.Load(dir, os.Getenv, nil))(b)
+	n := valueOf(node.Start(b.Context(), dir, settings.Config, node.Options{Dial: dial}))(b)
+	b.Cleanup(func() { _ = n.Close() })
+	return n.Info().Gossip
 }
 
 // separatesFarReplicas reports whether every replica is in a latency group, and no group mixes near and far.
