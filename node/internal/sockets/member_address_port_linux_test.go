@@ -1,7 +1,6 @@
 package sockets
 
 import (
-	"errors"
 	"net"
 	"testing"
 
@@ -28,9 +27,6 @@ func TestDialerReservesNoPort(t *testing.T) {
 	_ = raw.Control(func(fd uintptr) {
 		got, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT)
 	})
-	if errors.Is(err, unix.ENOPROTOOPT) {
-		t.Skip("this system cannot report IP_BIND_ADDRESS_NO_PORT, as under qemu-user")
-	}
 	if got != 1 {
 		t.Errorf("IP_BIND_ADDRESS_NO_PORT: got %d, %v; want 1", got, err)
 	}
